@@ -35,15 +35,20 @@ from cyme.worker_protocol.commands import PAUSED_KEY, REQUESTED_LIMITS_KEY, ROUT
 from cyme.worker_protocol.handles import HIDES_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
 
-#: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
+#: The questions, with their arguments. ``safe`` leaves out the arguments of tasks, but a plain
+#: worker obeys it only for ``active``.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active_queues": {},
+    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
     "active": {"safe": True},
+    "stats": {},
     "reserved": {"safe": True},
     "scheduled": {"safe": True},
-    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
-    "stats": {},
 }
+
+#: The replies to these have the application's own values, which a plain worker may fail to encode.
+#: It then sends no reply, and drops the commands that it has not read yet. So they are asked last.
+FRAGILE = frozenset({"stats", "reserved", "scheduled"})
 
 #: ``registered`` lists a task as ``name [rate_limit=10/m send_events=True]``.
 _REGISTERED = re.compile(
@@ -81,6 +86,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         disabled_additions=_disabled_additions(stats),
         own_count=own_count(stats, replies.get("registered")),
         eventless=_eventless(stats, replies.get("registered")),
+        missing=frozenset(each for each in Holding if not isinstance(replies.get(each), list)),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final
 
@@ -112,6 +112,16 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True):
     own_count: OwnCount | None = None
     #: How many tasks of each name it has taken for which Celery sends no events.
     eventless: Mapping[str, int] = field(default_factory=dict)
+    #: The lists of tasks that it has not given. ``tasks`` and the counts say nothing about these.
+    missing: frozenset[Holding] = frozenset()
+
+    def tasks_with(self, seen: Iterable[HeldTask]) -> tuple[HeldTask, ...]:
+        """Return its tasks, and for each missing list those that its events show."""
+        if not self.missing:
+            return self.tasks
+        listed = {each.uuid for each in self.tasks}
+        others = (each for each in seen if each.holding in self.missing and each.uuid not in listed)
+        return (*self.tasks, *others)
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -26,14 +26,14 @@ def reserved_by_queue(
     tasks = [each for each in seen if each.holding is Holding.RESERVED]
     if answer is None:
         return Counter(queue_of(each, queues) for each in tasks)
-    listed = [each for each in answer.tasks if each.holding is Holding.RESERVED]
+    listed = [each for each in answer.tasks_with(tasks) if each.holding is Holding.RESERVED]
     counts = Counter(queue_of(each, queues) for each in listed)
     if answer.reserved > len(listed):  # the list was truncated
         counts[max(counts, key=counts.__getitem__, default=_first(queues))] += (
             answer.reserved - len(listed)
         )
         return counts
-    reported_ids = {each.uuid for each in answer.tasks}
+    reported_ids = {each.uuid for each in (*answer.tasks, *listed)}
     limited = (
         each for each in tasks if each.name in answer.rate_limits and each.uuid not in reported_ids
     )

@@ -21,7 +21,9 @@ def test_only_tasks_with_a_rate_limit_have_one():
 
 def test_what_is_strange_is_not_known():
     strange = {"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}
-    assert answers.answer_of({}) == answers.answer_of(strange) == WorkerAnswer()
+    assert answers.answer_of({}) == WorkerAnswer(missing=frozenset(Holding))
+    missing = frozenset({Holding.ACTIVE, Holding.RESERVED})
+    assert answers.answer_of(strange) == WorkerAnswer(missing=missing)
     scheduled = [{"eta": "soon", "request": {"id": "a", "name": "mail"}}]
     assert answers.answer_of({"scheduled": scheduled}).tasks[0].eta is None
     assert answers.answer_of({"stats": STATS, "registered": {"error": "no"}}).own_count is None
@@ -113,3 +115,8 @@ def test_a_pool_has_its_present_size(pool, size):
     assert answers.slots({"pool": pool}) == size
     assert answers.answer_of({"stats": {"pool": pool}}).slots == size
     assert answers.answer_of({"stats": {"pool": pool, "autoscaler": {"max": 8}}}).slots == 8
+
+
+def test_a_missing_list_is_no_empty_one():
+    answer = answers.answer_of({"active": [], "reserved": []})
+    assert answer.missing == {Holding.SCHEDULED}

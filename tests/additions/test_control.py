@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 from celery.worker.pidbox import Pidbox
 from kombu.asynchronous.timer import Timer
+from kombu.exceptions import EncodeError
 
 from cyme.inside.worker import control
 from cyme.worker_protocol.commands import ANSWER_IN, BRIEF, UNLISTED_KEY
@@ -110,3 +111,15 @@ def test_a_brief_list_leaves_out_the_workers_own_timers(worker, node):
     worker.timer.call_after(1, print, ["text"])
     *listed, rest = node.dispatch("scheduled", **{BRIEF: True})
     assert ([it["request"]["id"] for it in listed], rest) == (["t2", "t3", "t4"], {UNLISTED_KEY: 0})
+
+
+def test_a_value_that_is_no_json_costs_no_reply_to_cyme(node):
+    node.handlers = {"stats": lambda _state: {"pid": 7, "options": {"retry": object()}}}
+    publish = stub(node.mailbox, "_publish_reply")
+    reply_to = {"exchange": "e", "routing_key": "k"}
+    publish.side_effect = [EncodeError(), None, EncodeError()]
+    node.dispatch("stats", reply_to=reply_to, **{ANSWER_IN: "json"})
+    [reply] = publish.call_args.args[0].values()
+    assert reply == {"pid": 7, "options": {"retry": "<object>"}}
+    with pytest.raises(EncodeError):
+        node.dispatch("stats", reply_to=reply_to)

@@ -36,6 +36,7 @@ from cyme.brokers.control.mailbox import (
     ReplyNames,
     complete_replies,
     questions,
+    usable_replies,
 )
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.result_backends import backend_fault
@@ -97,7 +98,7 @@ class CeleryInspections:
             inspection = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=Failure.of(exc))
-        workers = _answers(asked)
+        workers = _answers(usable_replies(asked))
         is_loading = asked[0].is_unsent
         return replace(inspection or Inspection(), workers=workers, is_loading=is_loading)
 
@@ -110,7 +111,7 @@ class CeleryInspections:
         asked = questions(("reserved", "registered") if with_rate_limits else ("reserved",), nodes)
         with suppress(CymeError):
             self._ask(broker, asked, None, timeout_s)
-        return _answers(asked)
+        return _answers(complete_replies(asked))
 
     def settings(
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
@@ -269,8 +270,8 @@ def _redis_info(connection: Connection) -> RedisInfo:
     )
 
 
-def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
-    return {node: answer_of(replies) for node, replies in complete_replies(asked).items()}
+def _answers(by_node: Mapping[str, Mapping[str, object]]) -> dict[str, WorkerAnswer]:
+    return {node: answer_of(replies) for node, replies in by_node.items()}
 
 
 def _refuse(_reason: str) -> None:

@@ -17,7 +17,7 @@ from cyme.brokers.answers import (
 )
 from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.control import CeleryControl
-from cyme.brokers.control.mailbox import PendingCommand, complete_replies, questions
+from cyme.brokers.control.mailbox import PendingCommand, questions, usable_replies
 from cyme.brokers.interfaces import ProbeOf
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker
@@ -58,13 +58,13 @@ class CeleryLoadProbe(CeleryControl):
     ) -> Mapping[str, WorkerLoad]:
         if not nodes:
             return {}
-        names = ["stats", "active_queues", "reserved", "active"]
-        names += ["scheduled"] if with_scheduled else []
+        names = ["stats", "active_queues", "active"]
         names += ["registered"] if with_scheduled or self._limited is None else []
+        names += ["reserved", "scheduled"] if with_scheduled else ["reserved"]
         asked = questions(names, nodes)
         self._ask(asked, timeout_s)
-        if names[-1] == "registered" and asked[-1].answers:
-            tasks_of_workers = map(registered_tasks, asked[-1].answers.values())
+        if registered := next((it.answers for it in asked if it.command == "registered"), None):
+            tasks_of_workers = map(registered_tasks, registered.values())
             self._limited = {
                 name for each in tasks_of_workers for name, limit in each.items() if limit
             }
@@ -74,7 +74,7 @@ class CeleryLoadProbe(CeleryControl):
             for node in stats.answers.keys() & nodes:
                 load = self._load_of({"stats": stats.answers[node]})
                 loads[node] = replace(load, active=load.slots or 1)
-        loads |= {node: self._load_of(each) for node, each in complete_replies(asked).items()}
+        loads |= {node: self._load_of(each) for node, each in usable_replies(asked).items()}
         self._earlier.append(asked[0])
         for stats in self._earlier:
             stats.answers = {}
@@ -86,7 +86,7 @@ class CeleryLoadProbe(CeleryControl):
 
     def _load_of(self, answers: Mapping[str, object]) -> WorkerLoad:
         answer = answer_of(answers)
-        begun = tasks_begun(answers["stats"])
+        begun = tasks_begun(answers.get("stats"))
         return WorkerLoad(
             queues=answer.queues,
             slots=answer.slots,

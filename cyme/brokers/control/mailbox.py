@@ -23,7 +23,7 @@ from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 from msgspec import Struct, field
 
-from cyme.brokers.answers import QUESTIONS
+from cyme.brokers.answers import FRAGILE, QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import connect, leave
 from cyme.brokers.connection.latency import latency_of
@@ -109,6 +109,17 @@ def complete_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, obj
     """Return the replies by node and command, if a worker sent all; a part would mislead."""
     nodes = set.intersection(*(set(each.answers) for each in asked))
     return {node: {each.command: each.answers[node] for each in asked} for node in nodes}
+
+
+def usable_replies(asked: Sequence[PendingCommand]) -> dict[str, dict[str, object]]:
+    """Do as ``complete_replies``, but a plain worker may leave out the ``FRAGILE`` ones."""
+    by_node = complete_replies(asked)
+    needed = [each for each in asked if each.command not in FRAGILE]
+    # Cyme's workers can encode every reply, so their other replies are only late.
+    plain = complete_replies(needed).keys() - asked[0].batching if needed else ()
+    for node in plain:
+        by_node[node] = {it.command: it.answers[node] for it in asked if node in it.answers}
+    return by_node
 
 
 def control_exchange(broker: Broker) -> Exchange:

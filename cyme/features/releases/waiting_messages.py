@@ -158,7 +158,8 @@ class WaitingMessages(UseCases):
 def _scheduled_ids(answer: WorkerAnswer) -> set[str] | None:
     """Return the tasks that wait in a worker for their ETA; None if it has not listed them all."""
     ids = {each.uuid for each in answer.tasks if each.holding is Holding.SCHEDULED}
-    return ids if len(ids) >= answer.scheduled else None
+    is_whole = Holding.SCHEDULED not in answer.missing and len(ids) >= answer.scheduled
+    return ids if is_whole else None
 
 
 def _call_of(task: OpenTask) -> Call | None:

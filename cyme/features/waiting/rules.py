@@ -157,10 +157,11 @@ def _held_by(answer: WorkerAnswer | None, seen: Sequence[HeldTask]) -> Sequence[
     """Return all tasks of a worker. Only its events show those that wait for a ``rate_limit``."""
     if answer is None:
         return seen
-    listed = {each.uuid for each in answer.tasks}
+    tasks = answer.tasks_with(seen)
+    listed = {each.uuid for each in tasks}
     waiting = (each for each in seen if each.holding is Holding.RESERVED)
     limited = (it for it in waiting if it.name in answer.rate_limits and it.uuid not in listed)
-    return [*answer.tasks, *limited]
+    return [*tasks, *limited]
 
 
 def _count_of(answer: WorkerAnswer | None, holding: Holding) -> int:

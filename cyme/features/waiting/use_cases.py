@@ -216,6 +216,11 @@ class QueueTasks(UseCases):
                 f"Only events show the tasks of {counted(len(silent), 'worker')} without an "
                 f"answer: {first_few(silent, most=3)}."
             )
+        if partial := sorted(node for node, each in answers.items() if each.missing):
+            notes.append(
+                f"Only events show some waiting tasks of {first_few(partial, most=3)}. A plain "
+                "worker cannot list a task whose arguments are no JSON."
+            )
         now = self._clock.wall()
         ledgers = self._telemetry.collecting.ledgers().values()
         seen = workers_seen((task for each in ledgers for task in each.recents.held()), now)

@@ -16,10 +16,13 @@ ask several questions, which saves the broker most commands of an idle branch.
 
 from __future__ import annotations
 
+import json
+from functools import partial
 from typing import Any
 
 from celery.worker.request import Request
 from kombu import Producer
+from kombu.exceptions import EncodeError
 
 from cyme.inside.worker.command_queue import SpareQueue
 from cyme.inside.worker.hooks import Hooks
@@ -142,15 +145,23 @@ class Answering:
         if self._further_answers is not None:
             data = {**data, ALSO: self._further_answers}
             self._further_answers = None
-        self.mailbox._publish_reply(  # noqa: SLF001 - as kombu's own node does
-            data,
-            exchange,
-            routing_key,
-            ticket,
+        publish = partial(
+            self.mailbox._publish_reply,  # noqa: SLF001 - as kombu's own node does
+            exchange=exchange,
+            routing_key=routing_key,
+            ticket=ticket,
             channel=self.channel,
             producer=Producer(self.channel, auto_declare=False) if is_elsewhere else None,
             serializer=self._answer_in or self.mailbox.serializer,
         )
+        try:
+            publish(data)
+        except EncodeError:
+            if not self._answer_in:
+                raise
+            # A setting may be any object. Its ``repr`` could have a secret.
+            text = json.dumps(data, skipkeys=True, default=lambda it: f"<{type(it).__name__}>")
+            publish(json.loads(text))
 
     def _declare_as_usual(self, arguments: dict[str, Any]) -> None:
         """Declare a queue that only has a name as the application declares missing queues.

@@ -11,7 +11,7 @@ from cyme.features.diagnosis.rules.inputs import (
     SlotUse,
 )
 from cyme.models.broker import REDIS, SQS
-from cyme.models.inspection import RedisInfo, StrayQueue
+from cyme.models.inspection import Holding, RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.values import replace
@@ -585,3 +585,22 @@ def test_a_missed_deadline_is_no_reason_to_start_a_broker():
 def test_a_slow_broker_was_reached_and_a_silent_one_was_not():
     unreached = {kind for kind in FailureKind if kind.is_unreached}
     assert unreached == {FailureKind.NO_CONNECTION, FailureKind.NO_ANSWER}
+
+
+def test_a_worker_without_a_list_of_its_waiting_tasks_is_checked_but_not_called_stalled():
+    partial = worker("w1", took_s=60.0, has={"missing": frozenset({Holding.SCHEDULED})})
+    found = diagnose(facts(partial, queue={"consumers": 0}))
+    assert Cause.CONSUMER_STALLED not in {each.cause for each in found.findings}
+    idle = diagnose(facts(partial, depth=0))
+    assert (idle.findings, idle.unknown, idle.basis.workers) == ((), (), 1)
+    assert idle.notes[0].startswith("only events show some waiting tasks of w1")
+
+
+def test_events_stand_for_the_list_that_an_answer_lacks():
+    running = active(60.0)
+    seen = (replace(running, holding=Holding.RESERVED), reserved("a"), scheduled(900.0))
+    partial = worker("w1", running, seen=seen, has={"missing": frozenset({Holding.RESERVED})})
+    assert partial.tasks == (running, seen[1])
+    assert (partial.reserved, partial.reserved_by_queue) == (1, {"orders": 1})
+    found = diagnose(facts(partial, worker("w2"), depth=0))
+    assert found.findings[0].cause is Cause.TASKS_HELD

@@ -109,6 +109,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     silence.events_off,
     silence.failures_not_kept,
     additions.additions_missing,
+    holding.unlisted_tasks,
     memory.leaks,
     restarts.restarting,
     restarts.possible_restarts,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Final
 
@@ -19,6 +19,7 @@ from cyme.features.diagnosis.rules.case import (
 from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Note
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.text.words import counted, does, duration, fine_duration, listed
@@ -138,11 +139,22 @@ def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
     ]
 
 
+def unlisted_tasks(facts: Facts) -> Iterator[Note]:
+    """Yield a note for the workers that have answered without a list of their waiting tasks."""
+    if partial := [each for each in facts.concerned if each.answer and each.answer.missing]:
+        yield Note(
+            f"only events show some waiting tasks of {listed(names(partial))}; a plain worker "
+            "cannot list a task whose arguments are no JSON"
+        )
+
+
 def obstacle(facts: Facts, worker: WorkerFacts) -> Obstacle | None:
-    """Return why a worker begins no further task; None if it has not answered."""
+    """Return why a worker begins no further task; None if its answer does not tell."""
     answer = worker.answer
     if answer is None:
         return None
+    if answer.missing:
+        return Obstacle.POOL if answer.reserved and not answer.active else None
     prefetch = answer.prefetch or inf
     # No answer tells whether the worker has global QoS, so the count may be fixed on any RabbitMQ.
     is_fixed = facts.kind.enforces_prefetch

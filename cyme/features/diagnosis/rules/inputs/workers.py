@@ -115,7 +115,7 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def tasks(self) -> tuple[HeldTask, ...]:
         """Its tasks, from its own answer or else from its events."""
-        return self.seen if self.answer is None else self.answer.tasks
+        return self.seen if self.answer is None else self.answer.tasks_with(self.seen)
 
     @cached_property
     def reserved_by_queue(self) -> Counter[str]:
@@ -129,9 +129,9 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def reserved(self) -> int:
         """How many tasks it has taken that wait for a slot."""
-        if self.answer is not None:
+        if self.answer is not None and Holding.RESERVED not in self.answer.missing:
             return self.answer.reserved
-        return sum(each.holding is Holding.RESERVED for each in self.seen)
+        return sum(each.holding is Holding.RESERVED for each in self.tasks)
 
     @property
     def registered(self) -> tuple[str, ...]:
