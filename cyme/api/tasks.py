@@ -140,6 +140,7 @@ class SeenTaskReply(_Listed):  # type: ignore[misc, valid-type]
     ``own_state`` is the last state that the task has reported with ``update_state`` or
     ``send_event``. ``progress`` has the fields of that report, under the rule for ``result``.
     ``took_s`` is ``runtime_s``, and for a failure the time between its events.
+    ``shadow`` is the name that its sender has given this call, and ``name`` the task's own.
     """
 
     took_s: float | None

@@ -308,9 +308,12 @@ def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> 
     delivery = delivery if isinstance(delivery, Mapping) else {}
     began = reply.get("time_start")
     pid = reply.get("worker_pid")
+    shown = str(reply.get("name"))
+    name = str(reply.get("type") or shown)
     return HeldTask(
         uuid=str(reply.get("id")),
-        name=str(reply.get("name")),
+        name=name,
+        shadow="" if shown == name else shown,
         holding=holding,
         began_at=float(began) if isinstance(began, int | float) else None,
         eta=moment_of(eta),

@@ -198,6 +198,7 @@ TASKS: ResourceKind[SeenTaskInfo] = ResourceKind(
         column("RELEASE", lambda it: it.release, wide=True, flexible=True),
         column("URL", lambda it: it.url, wide=True, flexible=True),
         column("RETURNED", lambda it: it.returned, wide=True, flexible=True),
+        column("SHADOW", lambda it: it.get("shadow"), wide=True, flexible=True),
         column("OWN STATE", lambda it: it.own_state, wide=True),
         column("PROGRESS", lambda it: it.progress, wide=True, flexible=True),
         column("RESULT", lambda it: it.result, wide=True, flexible=True),

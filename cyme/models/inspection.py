@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
 
@@ -50,6 +50,7 @@ class HeldTask(Struct, frozen=True, kw_only=True):
     pid: int | None = None
     #: That of its queue, in seconds; None unless each queue has its own, and it is known.
     visibility_timeout_s: float | None = None
+    shadow: str = ""
 
 
 class OutboxReport(Struct, frozen=True, kw_only=True):
@@ -116,12 +117,19 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True):
     missing: frozenset[Holding] = frozenset()
 
     def tasks_with(self, seen: Iterable[HeldTask]) -> tuple[HeldTask, ...]:
-        """Return its tasks, and for each missing list those that its events show."""
-        if not self.missing:
+        """Return its tasks, and for each missing list those that its events show.
+
+        A task keeps its shadow name if its events have no other, because its figures have that too.
+        """
+        if not self.missing and not any(each.shadow for each in self.tasks):
             return self.tasks
-        listed = {each.uuid for each in self.tasks}
-        others = (each for each in seen if each.holding in self.missing and each.uuid not in listed)
-        return (*self.tasks, *others)
+        by_id = {each.uuid: each for each in seen}
+        tasks = []
+        for task in self.tasks:
+            heard = by_id.pop(task.uuid, task)
+            is_shadowed = task.shadow and heard.name == task.shadow
+            tasks.append(structs.replace(task, name=task.shadow) if is_shadowed else task)
+        return (*tasks, *(each for each in by_id.values() if each.holding in self.missing))
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -21,6 +21,7 @@ class OpenTask(NamedTuple):
     sent_at: float | None = None
     is_retry: bool = False
     unmasked: Unmasked | None = None  # its arguments, as the headers of its message have them
+    shadow: str = ""
 
 
 class Holdings(Struct, frozen=True, kw_only=True):

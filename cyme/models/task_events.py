@@ -173,6 +173,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     unmasked: Unmasked | None = None
     statement: Statement = NO_STATEMENT
     is_repeated: bool = False  # of a receipt: whether a worker has received and parked it before
+    shadow: str = ""  # the name that its sender has given this call, if ``name`` is the real one
 
     @property
     def worker_id(self) -> str:

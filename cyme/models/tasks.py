@@ -157,3 +157,4 @@ class KeptDetails(Struct, frozen=True, kw_only=True):
     why_not_whole: str = ""  # a sentence if the whole arguments were asked for in vain
     instance_app: str = ""  # the app of its worker, if a branch has started that
     other_queues: tuple[str, ...] = ()  # further queues where it failed, if one copy stands for all
+    shadow: str = ""

@@ -130,10 +130,13 @@ def _extend(events: list[TaskEvent], event: TaskEvent) -> bool:
         fits = is_next and event.node == last.node and event.at >= last.at
         fits = fits and not (event.name or event.exception)
     elif kind is SENT and events[0].kind is not SENT and _is_first_try(event):
+        if event.name != events[0].name:  # one of them is a shadow name
+            return False
         events.insert(0, event)  # a worker may report sooner than the sender
         return True
     else:
         fits = kind is RECEIVED and last.kind is SENT and _is_first_try(event)
+        fits = fits and event.name == last.name
     if fits:
         events.append(event)
     return fits

@@ -206,6 +206,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
         due_at: When its last try could start at the earliest, if that is not ``sent_at``: its ETA,
             or the time of its retry.
         own_state: The last state that this try has reported itself, and ``progress`` its fields.
+        shadow: The name that its sender has given this call. A filter by name finds that too.
     """
 
     uuid: Annotated[str, Field(Kind.ID, "uuid", shown=_LISTS)]
@@ -273,6 +274,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
     progress: Annotated[
         str | None, Field(Kind.TEXT, "progress", _OUTCOME, _LISTS, is_for_operators=True)
     ] = None
+    shadow: Annotated[str | None, Field(Kind.TEXT, "shadow", _CALL, _LISTS, filter=True)] = None
 
     @property
     def waited_s(self) -> float | None:

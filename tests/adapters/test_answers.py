@@ -120,3 +120,13 @@ def test_a_pool_has_its_present_size(pool, size):
 def test_a_missing_list_is_no_empty_one():
     answer = answers.answer_of({"active": [], "reserved": []})
     assert answer.missing == {Holding.SCHEDULED}
+
+
+def test_a_held_task_has_its_real_name_and_its_shadow_name():
+    reply = [
+        {"name": "for ann", "type": "mail"},
+        {"name": "mail", "type": "mail"},
+        {"name": "mail"},
+    ]
+    names = [(each.name, each.shadow) for each in answers.held_tasks(reply, Holding.ACTIVE)]
+    assert names == [("mail", "for ann"), ("mail", ""), ("mail", "")]

@@ -262,3 +262,9 @@ def test_the_file_is_read_again_just_before_a_task_begins(worker, file):
     file.write_text("17 t1\n")
     worker.begin()
     assert worker.pool.jobs == []
+
+
+def test_the_worker_lists_a_task_with_its_real_name_and_its_shadow_name(worker):
+    worker.receive("waits", shadow="for ann")
+    [task] = worker.ask(HELD_COMMAND)["tasks"]
+    assert (task["name"], task["shadow"]) == ("pay", "for ann")

@@ -227,3 +227,12 @@ def test_on_redis_a_message_that_reaches_two_queues_is_known_in_each(worker):
     worker.start(note_queues, note_queues, events.install)
     worker.receive("t1", queue="orders")
     assert sorted(it["queue"] for it in worker.events.of("task-received")) == ["audit", "orders"]
+
+
+def test_a_receipt_has_the_real_name_beside_a_shadow_name(worker):
+    worker.start(events.install)
+    worker.receive("t1")
+    worker.receive("t2", shadow="for ann")
+    usual, shadowed = worker.events.of("task-received")
+    assert "cyme_task" not in usual
+    assert (shadowed["name"], shadowed["cyme_task"]) == ("for ann", usual["name"])

@@ -205,7 +205,7 @@ def _until_older(
 def _shown(task: TaskSighting, children: Sequence[str]) -> FlowerTask:
     shown = FlowerTask(
         uuid=task.uuid,
-        name=task.name or None,
+        name=task.shadow or task.name or None,
         state=search.state_of(task),
         worker=task.worker or None,
         args=task.args,

@@ -60,7 +60,7 @@ from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
 from cyme.errors import BrokerUnavailable, still_loading
 from cyme.models.broker import RABBITMQ, REDIS
-from cyme.models.inspection import Holding
+from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import worker_id_of
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -387,11 +387,20 @@ def _is_result(answer: object) -> TypeGuard[Mapping[str, Any]]:
 
 
 def _holdings(answer: Mapping[str, Any]) -> Holdings:
-    tasks = tuple(
-        OpenTask(each["id"], str(each["name"]), each["queue"], tuple(each["groups"]), each["runs"])
-        for each in answer["tasks"]
-    )
+    tasks = tuple(map(_open_task, answer["tasks"]))
     return Holdings(tasks=tasks, unlisted=answer["unlisted"], can_terminate=answer["can_terminate"])
+
+
+def _open_task(held: Mapping[str, Any]) -> OpenTask:
+    name = str(held["name"])
+    shadow = str(held.get("shadow", ""))
+    groups = tuple(held["groups"])
+    return OpenTask(held["id"], name, held["queue"], groups, held["runs"], shadow=shadow)
+
+
+def _open_celery_task(held: HeldTask) -> OpenTask:
+    runs = held.holding is Holding.ACTIVE
+    return OpenTask(held.uuid, held.name, held.queue, runs=runs, shadow=held.shadow)
 
 
 def _celery_holdings(replies: Mapping[str, object]) -> Holdings:
@@ -400,10 +409,7 @@ def _celery_holdings(replies: Mapping[str, object]) -> Holdings:
     pool = stats.get("pool") if isinstance(stats, Mapping) else None
     is_threads = isinstance(pool, Mapping) and "threads" in pool
     return Holdings(
-        tasks=tuple(
-            OpenTask(each.uuid, each.name, each.queue, runs=each.holding is Holding.ACTIVE)
-            for each in held
-        ),
+        tasks=tuple(map(_open_celery_task, held)),
         is_current=False,
         can_terminate=not is_threads,
         runs_revoked=is_threads and any(each.holding is Holding.RESERVED for each in held),

@@ -178,7 +178,7 @@ def _unmasked(
     shows_arguments: Callable[[str], bool],
 ) -> Unmasked | None:
     """Return the texts of an event that users may see; None if it has none."""
-    has_arguments = raw.args and raw.name is not None and raw.name != QUEUED_URL_TASK
+    has_arguments = raw.args and (raw.cyme_task or raw.name) not in {None, QUEUED_URL_TASK}
     has_values = has_arguments or kind is SUCCEEDED
     is_shown = has_values and shows_arguments(_worker_id(raw, stated))
     if not (is_shown or raw.exception or raw.expired or raw.traceback):
@@ -241,10 +241,11 @@ def _usage(
 
 def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:
     """Add the fields that Celery reports when a task is sent or received."""
-    name = (raw.name or "")[:NAME_CHARS_MAX]
+    name = (raw.cyme_task or raw.name or "")[:NAME_CHARS_MAX]
     return msgspec.structs.replace(
         event,
         name=name,
+        shadow=raw.cyme_task and (raw.name or "")[:NAME_CHARS_MAX],
         queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
         url=url_in(_text(raw.kwargs, text)) if name == QUEUED_URL_TASK else "",
         root="" if raw.root_id in (None, raw.uuid) else raw.root_id[:UUID_CHARS_MAX],

@@ -54,6 +54,7 @@ class RawEvent(msgspec.Struct, gc=False):
     expired: Any = None
     cyme_statement: RawStatement | None = None
     cyme_type: str = ""
+    cyme_task: str = ""
     cyme_receipt: str = ""
     cyme_tombstones: tuple[tuple[str, int], ...] = ()
     cyme_state: str = ""

@@ -31,12 +31,13 @@ def task_in(
         return None
     return OpenTask(
         uuid,
-        str(headers.get("shadow") or fields.get("task") or ""),
+        str(fields.get("task") or ""),
         queue,
         tuple(each for each in groups if isinstance(each, str)),
         sent_at=sent_at(headers),
         is_retry=bool(fields.get("retries")),
         unmasked=arguments_in(headers),
+        shadow=str(fields.get("shadow") or ""),
     )
 
 

@@ -24,7 +24,7 @@ def kept_details(
     by_default_exchange = "" if route.get("exchange") else route.get("routing_key") or ""
     texts, why = whole_arguments(headers, body) if is_whole else (arguments_in(headers), "")
     return KeptDetails(
-        name=str(headers.get("shadow") or headers.get("task") or ""),
+        name=str(headers.get("task") or ""),
         queue=str(about.get("queue") or by_default_exchange),
         group=str(headers.get("group") or ""),
         worker=str(about.get("worker") or ""),
@@ -36,6 +36,7 @@ def kept_details(
         why_not_whole=why,
         instance_app=str(about.get("instance_app") or ""),
         other_queues=tuple(about.get("other_queues") or ()),
+        shadow=str(headers.get("shadow") or ""),
     )
 
 

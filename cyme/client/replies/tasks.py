@@ -18,6 +18,7 @@ class SeenTaskInfo(TypedInfo):
     ``own_state`` is the last state that the task has reported with ``update_state`` or
     ``send_event``. ``progress`` has the fields of that report, under the rule for ``result``.
     ``took_s`` is ``runtime_s``, and for a failure the time between its events.
+    ``shadow`` is the name that its sender has given this call, and ``name`` the task's own.
     """
 
     took_s: float | None
@@ -45,6 +46,7 @@ class SeenTaskInfo(TypedInfo):
     result: str | None
     own_state: str | None
     progress: str | None
+    shadow: str | None
 
 
 class ProgressInfo(TypedInfo):

@@ -247,7 +247,8 @@ class CancelSearch:
         if self.request.wanted.in_arguments and not (base.args or base.kwargs):
             args, kwargs = self.shown_arguments(self._apps_of(task, node), task.unmasked)
             base = replace(base, args=args, kwargs=kwargs)
-        return replace(base, name=task.name, queue=queue, worker=node, state=state)
+        shadow = task.shadow or base.shadow
+        return replace(base, name=task.name, shadow=shadow, queue=queue, worker=node, state=state)
 
     def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
         apps = frozenset(self.plan.apps_of(task.queue, task.name))

@@ -168,6 +168,7 @@ def matches_message(
     sighting = TaskSighting(
         uuid=uuid,
         name=details.name,
+        shadow=details.shadow,
         queue=details.queue,
         group=details.group,
         worker=details.worker,

@@ -92,6 +92,7 @@ def _brief_request(request: Any) -> dict[str, object]:
     return {
         "id": request.id,
         "name": request.name,
+        "type": request.type,
         "acknowledged": request.acknowledged,
         "delivery_info": {"routing_key": request.delivery_info.get("routing_key")},
     }

@@ -3,7 +3,8 @@
 Celery's workers name no queue and no group, so both would be unknown for a task that a web server
 sent. Nor do they name the rest of a chain or a chord's callback, which a failure leaves unsent.
 They send no event for a task that raises ``Ignore``, which would count as lost with its worker.
-And only their log shows that a task has declared an exception in ``throws``.
+And only their log shows that a task has declared an exception in ``throws``. A task with a shadow
+name has only that name in their events.
 """
 
 from __future__ import annotations
@@ -33,13 +34,21 @@ def install(hooks: Hooks) -> None:
         if group := request.request_dict.get("group"):
             fields["group_id"] = group
         describe(message, fields)
+        _add_real_name(request, fields)
 
     hooks.on_event(["task-received"], on_received)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)
+    hooks.on_event(["task-revoked"], _add_real_name)
     hooks.on_failure(_report_ignored)
     hooks.on_failure(_note_expected)
     hooks.on_event(["task-failed"], _add_expected)
     keep_running_jobs(hooks)
+
+
+def _add_real_name(request: Any, fields: dict[str, Any]) -> None:
+    """Name the task itself. Celery's ``name`` is the shadow, which other monitors show."""
+    if request.type != request.name:
+        fields["cyme_task"] = request.type
 
 
 def _error_in(exc_info: Any) -> Any:

@@ -55,7 +55,7 @@ class FinishingReport:
         handed = {each for each in state.reserved_requests if each._apply_result is not None}  # noqa: SLF001 - set by the pool
         requests = sorted({*state.active_requests, *handed}, key=lambda each: str(each.id))
         tasks = [
-            {"uuid": each.id, "name": each.name, "began_at": each.time_start} for each in requests
+            {"uuid": each.id, "name": each.type, "began_at": each.time_start} for each in requests
         ]
         if self._path is None or tasks == self._listed:
             return

@@ -64,7 +64,7 @@ class HeldRequests:
     def _described(self) -> dict[str, object]:
         running = self.running()
         waiting = self.waiting()
-        tasks = [(each.name, each.message, has_begun(each)) for each in (*running, *waiting)]
+        tasks = [(each.type, each.message, has_begun(each)) for each in (*running, *waiting)]
         tasks += [
             (fields_of(each)["task"], each, False) for each in self.of_strategies.unacknowledged()
         ]
@@ -73,6 +73,7 @@ class HeldRequests:
                 {
                     "id": str(fields_of(message).get("id")),
                     "name": name,
+                    **_shadow_of(message),
                     "queue": queue_of(self.consumer, message),
                     "groups": groups_of(message),
                     "runs": runs,
@@ -95,6 +96,11 @@ class HeldRequests:
             return 0
         # The event loop sends the acknowledgements, so those of running tasks may not be out yet.
         return max(0, int(self.consumer.qos.value) - len(waiting))
+
+
+def _shadow_of(message: Any) -> dict[str, str]:
+    shadow = fields_of(message).get("shadow")
+    return {"shadow": str(shadow)} if shadow else {}
 
 
 def has_begun(request: Any) -> bool:

@@ -73,7 +73,7 @@ class LoneRuns:
 
     def on_start(self, request: Any, _fields: dict[str, Any]) -> None:
         self._lone = "", None
-        if len(self._active_requests) == 1 and self._is_warm(request.name):
+        if len(self._active_requests) == 1 and self._is_warm(request.type):
             self._lone = request.id, system.resident_kib()
 
     def on_success(self, request: Any, fields: dict[str, Any]) -> None:

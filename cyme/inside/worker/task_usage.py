@@ -91,7 +91,7 @@ class _Measuring:
         if isinstance(result, tuple):  # the pool itself reports a task that ends its thread
             result, (cpu_us, peak_kib, kept_kib) = result
             if kept_kib is not None:
-                runs = self.kept_memory.add(request.worker_pid, request.name, kept_kib)
+                runs = self.kept_memory.add(request.worker_pid, request.type, kept_kib)
                 kept_kib = kept_kib if runs > WARM_UP_RUNS else None
             request.cyme_usage = cpu_us, peak_kib, kept_kib
         return callback(result)

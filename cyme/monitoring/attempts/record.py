@@ -84,6 +84,7 @@ class TaskRecord(Struct, gc=False):
     at: float = -inf
     # The call.
     name: str = ""
+    shadow: str = ""
     queue: str = ""
     app: str = ""
     url: str = ""
@@ -153,6 +154,7 @@ def record_of(
         record.has_eta = sendings[-1].has_eta
         record.due_at = max(record.at, sendings[-1].eta or 0.0)
         return record
+    _take_names(record, attempts)
     present = decisive(attempts)
     _take_present(record, present)
     _take_all(record, attempts, past)
@@ -165,7 +167,9 @@ def record_of(
 
 def _take_call(record: TaskRecord, event: TaskEvent | TaskRecord) -> None:
     """Take what an event says about the call. A later event may lack any of it."""
-    record.name = event.name or record.name
+    if event.name and (event.shadow or event.name != record.name):
+        record.name = event.name
+        record.shadow = event.shadow
     record.queue = event.queue or record.queue
     record.app = event.app or record.app
     record.url = event.url or record.url
@@ -179,6 +183,18 @@ def _take_call(record: TaskRecord, event: TaskEvent | TaskRecord) -> None:
         record.plan = event.plan
         record.outer_group = event.outer_group
         record.call = event.call
+
+
+def _take_names(record: TaskRecord, attempts: Sequence[HeardAttempt]) -> None:
+    """A plain worker reports only the shadow name, and a sender only the real one."""
+    sent = attempts[0].sent
+    # A task that replaces itself sends its own id again, with another name.
+    if sent is None or not sent.name or sent.parent == record.uuid:
+        return
+    reported = {each.receipt.name for each in attempts if each.receipt} - {""}
+    if len(reported) == 1 and sent.name not in reported:
+        record.name = sent.name
+        [record.shadow] = reported
 
 
 def _take_last(record: TaskRecord, event: TaskEvent) -> None:
@@ -300,6 +316,8 @@ def take_step(record: TaskRecord, event: TaskEvent) -> bool:
     kind = event.kind
     if kind is SENT or kind is RECEIVED:
         if event.retries or event.has_eta or event.eta or record.retries:
+            return False
+        if record.name and event.name and record.name != event.name:
             return False
         return _take_sending(record, event) if kind is SENT else _take_receipt(record, event)
     is_next = record.kind is (RECEIVED if kind is STARTED else STARTED)

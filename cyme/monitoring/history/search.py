@@ -82,6 +82,17 @@ _PUBLIC_FITS: Final = f"""position IN (
     UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
 )"""
 
+#: A shadow name may differ for each task, so it is no label.
+_SHADOW_FITS: Final = f"""position IN (
+    SELECT position FROM tasks INDEXED BY tasks_by_shadow
+    WHERE shadow IS NOT NULL AND shadow {_LIKE}
+)"""
+_NAMES: Final = "(SELECT value FROM json_each(:name))"
+_WITH_SHADOWS: Final = f"SELECT position FROM tasks WHERE shadow IN {_NAMES}"
+_HAS_EITHER_NAME: Final = (
+    f"position IN ({_WITH_SHADOWS} UNION SELECT position {_FROM_LABELS} WHERE name IN {_NAMES})"
+)
+
 #: SQL decides where it can, because each call of Python waits for its global lock. SQLite knows the
 #: cases of ASCII letters only.
 _HAS: Final = "lower(' ' || {} || ' ') GLOB :{}"
@@ -261,6 +272,9 @@ class _Search:
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
         for name, choices in wanted.choices().items():
             self._values[name] = json.dumps(choices)
+            if name == "name" and db.execute(f"{_WITH_SHADOWS} LIMIT 1", self._values).fetchone():
+                related.append(_HAS_EITHER_NAME)
+                continue
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
         if wanted.hidden:
@@ -280,7 +294,7 @@ class _Search:
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR uuid = :uuid OR {self._texts_fit}"
+        fits = f"{self._labels_fit} OR uuid = :uuid OR shadow {_LIKE} OR {self._texts_fit}"
         if self._wanted.is_wide and self._wanted.in_arguments:
             fits += f" OR {_PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
@@ -306,7 +320,7 @@ class _Search:
         """Add the tasks whose texts match, and return whether there was time to read them all."""
         positions = sorted(found, reverse=True)
         try:
-            for source in self._text_sources():
+            for source in (_SHADOW_FITS, *self._text_sources()):
                 first = positions[-1] + 1 if len(positions) >= self._limit else self._from
                 for some in self._matching_in(source, first):
                     positions = sorted({*positions, *some}, reverse=True)[: self._limit]
@@ -330,8 +344,8 @@ class _Search:
 
     def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
         """Yield the newest matches of a source, in portions, so that a timeout loses few."""
-        if source == _PUBLIC_FITS:
-            yield self._newest(f"{_PUBLIC_FITS} AND {self._chosen}", first, self._until)
+        if source in (_PUBLIC_FITS, _SHADOW_FITS):
+            yield self._newest(f"{source} AND {self._chosen}", first, self._until)
             return
         if isinstance(source, str):
             yield from self._scanned(source, first, self._until)

@@ -171,8 +171,11 @@ def _checks_of_fields(wanted: TaskFilter) -> list[Callable[[Any], bool]]:
     checks: list[Callable[[Any], bool]] = [
         partial(_is_one_of, attrgetter(name), frozenset(values))
         for name, values in wanted.choices().items()
-        if name not in {"app", "instance"}  # the worker of a task in memory gives these
+        if name not in {"app", "instance", "name"}  # ``matcher`` locates the first two
     ]
+    if (names := wanted.choices().get("name")) is not None:
+        named = frozenset(names)
+        checks.append(lambda task: task.name in named or (task.shadow or None) in named)
     if wanted.hidden:
         checks.append(lambda task: task.name not in wanted.hidden)
     return checks
@@ -196,7 +199,7 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
 
 def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
     text = (wanted.text or "").lower()
-    if any(text in each.lower() for each in (task.name, task.queue) if each):
+    if any(text in each.lower() for each in (task.name, task.shadow, task.queue) if each):
         return True
     if not is_number_in_arguments(wanted) and is_on_worker(text, task.worker, task.release):
         return True

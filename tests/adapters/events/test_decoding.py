@@ -389,3 +389,8 @@ def test_a_state_of_a_task_is_also_read_from_a_batch():
 def test_an_own_state_is_a_few_plain_words_about_a_task(uuid, state):
     assert own_state("t", "PROGRESS", "")
     assert own_state(uuid, state, "") is None
+
+
+def test_the_real_name_of_a_task_takes_the_place_of_its_shadow_name():
+    (event,) = events_of({**RECEIVED, "name": "for ann", "cyme_task": "proj.add"})
+    assert (event.name, event.shadow) == ("proj.add", "for ann")

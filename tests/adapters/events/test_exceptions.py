@@ -32,10 +32,9 @@ class UnprintableError(Exception):
 
 def raised(error, *, handling=None):
     error.__context__ = handling
-    try:
+    with pytest.raises(type(error)):
         raise error
-    except Exception:
-        return traceback.format_exc()
+    return "".join(traceback.format_exception(error))
 
 
 def of_failure(error, **chain):

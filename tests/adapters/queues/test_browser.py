@@ -11,6 +11,7 @@ from cyme.brokers.queues.amqp_pass import DELAY_LEVELS, DELAY_QUEUES
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.copies import KEYS_HEADER
 from cyme.brokers.queues.messages import PAGE, task_in
+from cyme.brokers.tasks.kept_details import kept_details
 from cyme.errors import BrokerUnavailable, NotSupported
 from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
 from tests.adapters.redis import REDIS, envelope
@@ -260,3 +261,9 @@ def test_a_message_without_an_id_is_no_task(body):
 def test_only_a_text_names_a_group():
     body = json.dumps([[], {}, {"chain": [{"options": {"group_id": it}} for it in ("g1", 7)]}])
     assert task_in({"task": "mail", "id": "u1"}, {}, body.encode(), "orders").groups == ("g1",)
+
+
+def test_a_message_gives_the_real_name_and_the_shadow_name():
+    headers = {"task": "mail", "id": "u1", "shadow": "for ann"}
+    for read in (task_in(headers, {}, b"", "orders"), kept_details({}, headers, {}, b"")):
+        assert (read.name, read.shadow) == ("mail", "for ann")

@@ -163,3 +163,22 @@ def test_a_task_is_scheduled_until_its_eta(tmp_path):
     found = {state: it.count for state, it in zip(filters, counts, strict=True) if it.count}
     assert found == {"RECEIVED": 2, "SCHEDULED": 1, "REVOKED": 1}
     assert search.search(history.path, filters["SCHEDULED"], 10, 5.0) == tasks[:1]
+
+
+@pytest.mark.parametrize(
+    ("wanted", "numbers"),
+    [
+        ({"names": ("shop.add",)}, [2, 1]),
+        ({"names": ("add for ann",)}, [1]),
+        ({"names": ("add for ann", "shop.mail")}, [3, 1]),
+        ({"names": ("add for ann",), "states": ("FAILURE",)}, []),
+        ({"text": "for Ann"}, [1]),
+        ({"text": "for Ann", "in_arguments": True}, [1]),
+    ],
+)
+def test_a_task_is_found_by_its_shadow_name_too(tmp_path, wanted, numbers):
+    tasks = [task(1, shadow="add for ann"), task(2), task(3, name="shop.mail")]
+    writer(tmp_path).write(tasks, NOW)
+    assert found(tmp_path, **wanted) == [tasks[number - 1] for number in numbers]
+    counts = search.counts(tmp_path / "tasks.sqlite", [TaskFilter(**wanted)], [], 5.0)
+    assert counts == [TaskCount(len(numbers))]

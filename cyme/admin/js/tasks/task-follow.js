@@ -183,6 +183,7 @@ export class TaskFollow {
         !seen.instance && seen.worker && seen.state !== "PENDING"
           ? ["Worker", link(seen.worker, href("workers", seen.worker))]
           : null,
+        seen.shadow ? ["Shadow name", seen.shadow] : null,
         seen.release ? ["Release", seen.release] : null,
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
         seen.due_at ? ["Due", time(seen.due_at, millis(seen.due_at) > Date.now() ? "until" : "ago")] : null,

@@ -228,7 +228,7 @@ class TakenMessages(Gate):
             return False
         if taken:
             taken.has_begun = True
-            self.journal.change(taken.handle, runs=True, uuid=request.id, name=request.name)
+            self.journal.change(taken.handle, runs=True, uuid=request.id, name=request.type)
         return True
 
     def on_ended(self, request: Any) -> None:
