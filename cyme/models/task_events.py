@@ -227,6 +227,7 @@ class WorkerEvent(Struct, frozen=True):
     statement: Statement = NO_STATEMENT
     own_state: OwnState | None = None  # a notice that reports nothing else
     tombstones: tuple[tuple[str, float], ...] = ()  # of cancelled ids that it has freed; likewise
+    moved_s: float = 0.0  # of a heartbeat: what ``moment_of`` has added to its time
 
     @property
     def worker_id(self) -> str:

@@ -188,7 +188,7 @@ class TaskLedger:
         if self._unplaced:
             self._count_unplaced(now)
         if isinstance(event, WorkerEvent):
-            self.clocks.note(event.node, event.at, now)
+            self.clocks.note_worker(event, now)
             self._take_worker(event, now)
             return None
         if release := event.statement.release or self._release_of(event):

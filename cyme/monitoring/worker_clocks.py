@@ -3,6 +3,9 @@
 An event may arrive late, so a difference counts only when two events show it some seconds apart.
 Tasks keep their workers' times, because a release compares those with other times of the same
 machine. A reader that subtracts them from this branch's time converts them first.
+
+An event whose time is off by more than ``SKEW_S_MAX`` has got the time of its arrival. Only the
+heartbeats of its worker still show the difference, which the worker's answers have too.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from msgspec import structs
 
 from cyme.models.inspection import WorkerAnswer
 from cyme.models.latest import Latest
+from cyme.models.task_events import WorkerEvent
 from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 
@@ -23,33 +27,47 @@ TRANSIT_S: Final = 2.0
 #: Two differences agree within this part of them. A busy branch reads events seconds late.
 STEADY_PART: Final = 0.1
 
+#: A difference is reported once it has not changed for this many seconds. No backlog is so steady.
+LASTING_S: Final = 10.0
+
 
 class _Sample(NamedTuple):
     at: float
     late_s: float
     behind_s: float  # the last difference that two samples have agreed on
+    steady_since: float
+    steady_late_s: float  # ``late_s`` at that time
+    lasting_s: float  # the last difference that has lasted
 
 
 class WorkerClocks:
     def __init__(self, workers_max: int) -> None:
         self._samples: Latest[str, _Sample] = Latest(workers_max)
+        self._beyond_max: Latest[str, _Sample] = Latest(workers_max)
 
     def note(self, node: str, claimed: float, now: float) -> None:
         """Record that a worker's event with the time ``claimed`` arrives now."""
         last = self._samples.get(node)
-        if last is not None and 0 <= now - last.at < TRANSIT_S:
-            return
-        late_s = now - claimed
-        behind_s = 0.0
-        if last is not None and abs(late_s) >= TRANSIT_S:
-            is_steady = abs(late_s - last.late_s) < STEADY_PART * abs(late_s)
-            behind_s = min(late_s, last.late_s) if is_steady else last.behind_s
-        self._samples[node] = _Sample(now, late_s, behind_s)
+        if last is None or not 0 <= now - last.at < TRANSIT_S:
+            self._samples[node] = _next_sample(last, now - claimed, now)
+
+    def note_worker(self, event: WorkerEvent, now: float) -> None:
+        self.note(event.node, event.at, now)
+        last = self._beyond_max.get(event.node)
+        if event.moved_s and (last is None or not 0 <= now - last.at < TRANSIT_S):
+            self._beyond_max[event.node] = _next_sample(last, event.moved_s, now)
+        elif last and event.period_s and not event.moved_s:
+            del self._beyond_max[event.node]
 
     def behind_s(self, node: str) -> float:
-        """Return the seconds to add to a worker's time; 0 unless its clock is known to differ."""
-        sample = self._samples.get(node)
+        """Return the seconds to add to a time in a worker's answer; 0 unless its clock differs."""
+        sample = self._beyond_max.get(node) or self._samples.get(node)
         return sample.behind_s if sample else 0.0
+
+    def lasting(self) -> dict[str, float]:
+        """Return how far the clocks that surely differ are behind, in seconds, by node name."""
+        samples = (*self._samples.items(), *self._beyond_max.items())
+        return {node: each.lasting_s for node, each in samples if each.lasting_s}
 
     def tasks(self, tasks: Iterable[SeenTask]) -> list[SeenTask]:
         """Return tasks with the times of this branch's clock."""
@@ -59,6 +77,17 @@ class WorkerClocks:
     def answers(self, by_node: Mapping[str, WorkerAnswer]) -> dict[str, WorkerAnswer]:
         """Return the answers of workers with the times of this branch's clock."""
         return {node: _answer(each, self.behind_s(node)) for node, each in by_node.items()}
+
+
+def _next_sample(last: _Sample | None, late_s: float, now: float) -> _Sample:
+    if last is None or abs(late_s) < TRANSIT_S:
+        return _Sample(now, late_s, 0.0, now, late_s, 0.0)
+    agrees = abs(late_s - last.late_s) < STEADY_PART * abs(late_s)
+    behind_s = min(late_s, last.late_s) if agrees else last.behind_s
+    if abs(late_s - last.steady_late_s) >= TRANSIT_S:
+        return _Sample(now, late_s, behind_s, now, late_s, last.lasting_s)
+    lasting_s = behind_s if now - last.steady_since >= LASTING_S else last.lasting_s
+    return _Sample(now, late_s, behind_s, last.steady_since, last.steady_late_s, lasting_s)
 
 
 def _answer(answer: WorkerAnswer, by_s: float) -> WorkerAnswer:

@@ -289,6 +289,7 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         started=raw.processed,
         deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
         clock=raw.clock,
+        moved_s=at - raw.timestamp if 0 < raw.timestamp < ETA_MAX else 0.0,
     )
 
 

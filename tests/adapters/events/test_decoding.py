@@ -394,3 +394,9 @@ def test_an_own_state_is_a_few_plain_words_about_a_task(uuid, state):
 def test_the_real_name_of_a_task_takes_the_place_of_its_shadow_name():
     (event,) = events_of({**RECEIVED, "name": "for ann", "cyme_task": "proj.add"})
     assert (event.name, event.shadow) == ("proj.add", "for ann")
+
+
+@pytest.mark.parametrize(("timestamp", "moved_s"), [(NOW - 900, 0), (NOW + 7200, -7200), (0, 0)])
+def test_a_heartbeat_says_how_far_its_time_was_moved(timestamp, moved_s):
+    (event,) = events_of({"type": "worker-heartbeat", "hostname": "w1", "timestamp": timestamp})
+    assert event.moved_s == moved_s

@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.models.inspection import HeldTask, WorkerAnswer
-from cyme.models.task_events import TaskEventKind
+from cyme.models.task_events import TaskEventKind, WorkerEvent
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.worker_clocks import WorkerClocks
 
@@ -47,3 +47,30 @@ def test_times_are_converted_whichever_clock_the_sender_has(by_s):
     answer = WorkerAnswer(tasks=(HeldTask(uuid="t", name="mail", began_at=at),))
     answers = clocks.answers({"w1": answer, "w2": answer})
     assert [each.tasks[0].began_at for each in answers.values()] == [1000, at]
+
+
+@pytest.mark.parametrize(
+    ("late_s", "lasting"),
+    [
+        ((900, 900), {}),
+        ((900, 900.5, 900), {"w1": 900}),
+        ((-900, -900, -900), {"w1": -900}),
+        ((300, 295, 290, 285, 280), {}),  # a long backlog drains
+        ((900, 900, 900, 920), {"w1": 900}),  # one event is late
+        ((900, 900, 900, 0), {}),
+    ],
+)
+def test_only_a_difference_that_does_not_change_is_reported(late_s, lasting):
+    assert clocks_after(*late_s).lasting() == lasting
+
+
+def test_heartbeats_show_a_difference_that_the_times_of_events_have_lost():
+    clocks = WorkerClocks(10)
+    for now in range(15):
+        clocks.note_worker(WorkerEvent("w1", now, True, period_s=1, moved_s=28_800), now)
+        clocks.note_worker(WorkerEvent("w1", now, True, ignored="t"), now)
+    assert (clocks.lasting(), clocks.behind_s("w1")) == ({"w1": 28_800}, 28_800)
+    task = SeenTask("t", TaskEventKind.STARTED, 14, worker="w1", started_at=14)
+    assert clocks.tasks([task])[0].started_at == 14
+    clocks.note_worker(WorkerEvent("w1", 15, True, period_s=1), 15)
+    assert (clocks.lasting(), clocks.behind_s("w1")) == ({}, 0)

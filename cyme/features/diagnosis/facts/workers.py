@@ -161,6 +161,7 @@ class WorkerFactFinder(UseCases):
                 if asked.is_about_all or each.queue in (asked.queues or ())
             ),
             sizes=self._app_sizes(),
+            clocks_behind_s=ledger.clocks.lasting(),
             usual_s=self._task_reports.usual_s(
                 {task.name for each in workers for task in each.tasks}
             ),

@@ -128,6 +128,7 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
     usual_s: Mapping[str, float] = field(default_factory=dict)
     longest_s: Mapping[str, float] = field(default_factory=dict)
     memory: Mapping[str, RecentMemory] = field(default_factory=dict)
+    clocks_behind_s: Mapping[str, float] = field(default_factory=dict)  # by node name
     parents: frozenset[str] = frozenset()
     awaiting: frozenset[str] = frozenset()
     receiving: frozenset[str] = frozenset()
