@@ -35,15 +35,20 @@ from cyme.worker_protocol.commands import PAUSED_KEY, REQUESTED_LIMITS_KEY, ROUT
 from cyme.worker_protocol.handles import HIDES_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
 
-#: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
+#: The questions, with their arguments. ``safe`` leaves out the arguments of tasks, but a plain
+#: worker obeys it only for ``active``.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active_queues": {},
+    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
     "active": {"safe": True},
+    "stats": {},
     "reserved": {"safe": True},
     "scheduled": {"safe": True},
-    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
-    "stats": {},
 }
+
+#: The replies to these have the application's own values, which a plain worker may fail to encode.
+#: It then sends no reply, and drops the commands that it has not read yet. So they are asked last.
+FRAGILE = frozenset({"stats", "reserved", "scheduled"})
 
 #: ``registered`` lists a task as ``name [rate_limit=10/m send_events=True]``.
 _REGISTERED = re.compile(
@@ -69,7 +74,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
         scheduled=len(scheduled) + unlisted_tasks(replies.get("scheduled")),
-        slots=number_in(stats, "autoscaler", "max") or number_in(stats, "pool", "max-concurrency"),
+        slots=number_in(stats, "autoscaler", "max") or slots(stats),
         prefetch=number_in(stats, "prefetch_count") or None,
         registered=tuple(limits_by_task),
         rate_limits={name: limit for name, limit in limits_by_task.items() if limit},
@@ -81,6 +86,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         disabled_additions=_disabled_additions(stats),
         own_count=own_count(stats, replies.get("registered")),
         eventless=_eventless(stats, replies.get("registered")),
+        missing=frozenset(each for each in Holding if not isinstance(replies.get(each), list)),
     )
 
 
@@ -179,7 +185,11 @@ def _disabled_additions(stats: object) -> tuple[str, ...]:
 
 
 def slots(stats: object) -> int | None:
-    """Return the concurrency in an answer to ``stats``; None if it has none."""
+    """Return the present size of the pool in an answer to ``stats``; None if it has none."""
+    match stats:
+        # A pool of processes keeps the ``max-concurrency`` of its start when it grows or shrinks.
+        case {"pool": {"processes": [_, *others]}}:
+            return 1 + len(others)
     return number_in(stats, "pool", "max-concurrency") or None
 
 
@@ -298,9 +308,12 @@ def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> 
     delivery = delivery if isinstance(delivery, Mapping) else {}
     began = reply.get("time_start")
     pid = reply.get("worker_pid")
+    shown = str(reply.get("name"))
+    name = str(reply.get("type") or shown)
     return HeldTask(
         uuid=str(reply.get("id")),
-        name=str(reply.get("name")),
+        name=name,
+        shadow="" if shown == name else shown,
         holding=holding,
         began_at=float(began) if isinstance(began, int | float) else None,
         eta=moment_of(eta),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
 
@@ -50,6 +50,7 @@ class HeldTask(Struct, frozen=True, kw_only=True):
     pid: int | None = None
     #: That of its queue, in seconds; None unless each queue has its own, and it is known.
     visibility_timeout_s: float | None = None
+    shadow: str = ""
 
 
 class OutboxReport(Struct, frozen=True, kw_only=True):
@@ -112,6 +113,23 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True):
     own_count: OwnCount | None = None
     #: How many tasks of each name it has taken for which Celery sends no events.
     eventless: Mapping[str, int] = field(default_factory=dict)
+    #: The lists of tasks that it has not given. ``tasks`` and the counts say nothing about these.
+    missing: frozenset[Holding] = frozenset()
+
+    def tasks_with(self, seen: Iterable[HeldTask]) -> tuple[HeldTask, ...]:
+        """Return its tasks, and for each missing list those that its events show.
+
+        A task keeps its shadow name if its events have no other, because its figures have that too.
+        """
+        if not self.missing and not any(each.shadow for each in self.tasks):
+            return self.tasks
+        by_id = {each.uuid: each for each in seen}
+        tasks = []
+        for task in self.tasks:
+            heard = by_id.pop(task.uuid, task)
+            is_shadowed = task.shadow and heard.name == task.shadow
+            tasks.append(structs.replace(task, name=task.shadow) if is_shadowed else task)
+        return (*tasks, *(each for each in by_id.values() if each.holding in self.missing))
 
     @property
     def active(self) -> tuple[HeldTask, ...]:

@@ -21,7 +21,9 @@ def test_only_tasks_with_a_rate_limit_have_one():
 
 def test_what_is_strange_is_not_known():
     strange = {"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}
-    assert answers.answer_of({}) == answers.answer_of(strange) == WorkerAnswer()
+    assert answers.answer_of({}) == WorkerAnswer(missing=frozenset(Holding))
+    missing = frozenset({Holding.ACTIVE, Holding.RESERVED})
+    assert answers.answer_of(strange) == WorkerAnswer(missing=missing)
     scheduled = [{"eta": "soon", "request": {"id": "a", "name": "mail"}}]
     assert answers.answer_of({"scheduled": scheduled}).tasks[0].eta is None
     assert answers.answer_of({"stats": STATS, "registered": {"error": "no"}}).own_count is None
@@ -98,3 +100,33 @@ def test_a_worker_that_refuses_is_not_taken_for_idle():
     control.ask.return_value = {"w1": [{"id": "u1"}], "w2": {"error": "no"}}
     active = answers.active_tasks(control, ["w1", "w2"], timeout_s=1)
     assert {node: len(tasks) for node, tasks in active.items()} == {"w1": 1}
+
+
+@pytest.mark.parametrize(
+    ("pool", "size"),
+    [
+        ({"max-concurrency": 1, "processes": [7, 8, 9]}, 3),
+        ({"max-concurrency": 4, "processes": [7]}, 1),
+        ({"max-concurrency": 0, "processes": []}, None),
+        ({"max-concurrency": 100}, 100),
+    ],
+)
+def test_a_pool_has_its_present_size(pool, size):
+    assert answers.slots({"pool": pool}) == size
+    assert answers.answer_of({"stats": {"pool": pool}}).slots == size
+    assert answers.answer_of({"stats": {"pool": pool, "autoscaler": {"max": 8}}}).slots == 8
+
+
+def test_a_missing_list_is_no_empty_one():
+    answer = answers.answer_of({"active": [], "reserved": []})
+    assert answer.missing == {Holding.SCHEDULED}
+
+
+def test_a_held_task_has_its_real_name_and_its_shadow_name():
+    reply = [
+        {"name": "for ann", "type": "mail"},
+        {"name": "mail", "type": "mail"},
+        {"name": "mail"},
+    ]
+    names = [(each.name, each.shadow) for each in answers.held_tasks(reply, Holding.ACTIVE)]
+    assert names == [("mail", "for ann"), ("mail", ""), ("mail", "")]

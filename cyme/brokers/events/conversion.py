@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable
 from datetime import datetime
 from functools import lru_cache, partial
@@ -11,6 +10,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from cyme.brokers.events.exceptions import exception_of
 from cyme.brokers.events.own_states import own_state
 from cyme.brokers.events.raw_events import RawEvent, RawStatement
 from cyme.models.celery_versions import VERSION_CHARS_MAX
@@ -18,7 +18,6 @@ from cyme.models.names import worker_id_of
 from cyme.models.running_workers import release_name
 from cyme.models.task_events import (
     CONCLUDED,
-    EXPIRED,
     NAME_CHARS_MAX,
     NO_STATEMENT,
     NODE_CHARS_MAX,
@@ -39,7 +38,7 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
-from cyme.text.arguments import EXCEPTION_CHARS_MAX, VALUE_CHARS_MAX, Unmasked
+from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked
 from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.cancelled_ids import is_tombstone
@@ -58,9 +57,6 @@ from cyme.worker_protocol.commands import (
 
 T = TypeVar("T")
 
-#: The gate reads more of an exception than it keeps, so that it sees a secret whole.
-READ_EXCEPTION_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX
-
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
 IDENTITY_CHARS_MAX: Final = 32
@@ -70,14 +66,6 @@ ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
-
-#: The exception that Celery reports for a failure that its main process detects.
-_CARRIER: Final = "ExceptionWithTraceback()"
-
-#: Without the prefork pool, Celery reports a retry's exception inside ``Retry``, before its time.
-_RETRY: Final = re.compile(
-    r"Retry\(Retry\(\.\.\.\), (.*), (?:None|[-\d.]+|datetime\.datetime\(.*)\)"
-)
 
 
 def events_of(
@@ -190,7 +178,7 @@ def _unmasked(
     shows_arguments: Callable[[str], bool],
 ) -> Unmasked | None:
     """Return the texts of an event that users may see; None if it has none."""
-    has_arguments = raw.args and raw.name is not None and raw.name != QUEUED_URL_TASK
+    has_arguments = raw.args and (raw.cyme_task or raw.name) not in {None, QUEUED_URL_TASK}
     has_values = has_arguments or kind is SUCCEEDED
     is_shown = has_values and shows_arguments(_worker_id(raw, stated))
     if not (is_shown or raw.exception or raw.expired or raw.traceback):
@@ -202,7 +190,7 @@ def _unmasked(
     if is_shown and kind is SUCCEEDED:
         texts["result"] = cut(_text(raw.result, text), VALUE_CHARS_MAX)
     if raw.exception or raw.expired:
-        texts["exception"] = cut(_exception(raw), READ_EXCEPTION_CHARS_MAX)
+        texts["exception"] = exception_of(raw)
     if raw.traceback:
         texts["traceback"] = frames_of(raw.traceback)
     return Unmasked(**texts)
@@ -251,29 +239,13 @@ def _usage(
     )
 
 
-def _exception(raw: RawEvent) -> str:
-    """Return a task's exception, as ``repr`` writes it.
-
-    If the task's process was killed, Celery names only a wrapper, so the traceback is used.
-    """
-    if raw.expired:
-        return EXPIRED
-    if not raw.exception:
-        return ""
-    if retry := _RETRY.fullmatch(raw.exception[: 2 * EXCEPTION_CHARS_MAX]):
-        return retry[1]
-    if raw.exception != _CARRIER or not raw.traceback:
-        return raw.exception
-    name, _, text = raw.traceback.rstrip().rpartition("\n")[2].partition(": ")
-    return f"{name.rpartition('.')[2]}({text!r})"
-
-
 def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:
     """Add the fields that Celery reports when a task is sent or received."""
-    name = (raw.name or "")[:NAME_CHARS_MAX]
+    name = (raw.cyme_task or raw.name or "")[:NAME_CHARS_MAX]
     return msgspec.structs.replace(
         event,
         name=name,
+        shadow=raw.cyme_task and (raw.name or "")[:NAME_CHARS_MAX],
         queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
         url=url_in(_text(raw.kwargs, text)) if name == QUEUED_URL_TASK else "",
         root="" if raw.root_id in (None, raw.uuid) else raw.root_id[:UUID_CHARS_MAX],
@@ -317,6 +289,7 @@ def _worker_event(raw: RawEvent, stated: Statement, node: str, at: float) -> Wor
         started=raw.processed,
         deep_s=None if raw.cyme_deep_until is None else raw.cyme_deep_until - raw.timestamp,
         clock=raw.clock,
+        moved_s=at - raw.timestamp if 0 < raw.timestamp < ETA_MAX else 0.0,
     )
 
 
