@@ -19,12 +19,12 @@ from cyme.api.limits import SharedLimitParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.queues import declaration
-from cyme.api.replies import cooperatively
 from cyme.api.schedules import schedule_changes
 from cyme.api.workers import app_changes, instance_changes
 from cyme.controller.proposals import Trial
 from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest, NotFound, Remedy
 from cyme.features.limits.rules import TASK_CHARS_MAX
+from cyme.greenlets.cooperation import cooperatively
 from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
 

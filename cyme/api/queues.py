@@ -12,10 +12,11 @@ import msgspec
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Ok, Reply, cooperatively, ok_with, reply
+from cyme.api.replies import Ok, Reply, ok_with, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.vitals import QueueVitalsReply
 from cyme.errors import InvalidRequest
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
 from cyme.store.pauses import stored_pauses

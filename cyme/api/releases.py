@@ -17,10 +17,11 @@ from cyme.api.inputs import (
     moment_meant,
 )
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import cooperatively, reply
+from cyme.api.replies import reply
 from cyme.api.workers import BrokerReply, spec_shown
 from cyme.application.locations import with_targets
 from cyme.errors import InvalidRequest
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models import releases
 from cyme.models.access import Caller, Clearance, Role
 from cyme.models.changes import what_changed

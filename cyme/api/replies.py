@@ -2,27 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from typing import TypeVar
 from urllib.parse import quote
 
 import falcon
-import gevent
 import msgspec
 
 from cyme.models.workers import RunningTasks
 
-T = TypeVar("T")
 Reply = TypeVar("Reply", bound=msgspec.Struct)
 
 encode = msgspec.json.Encoder().encode
-
-#: While building a long list, yield to other greenlets after this many records.
-RECORDS_PER_BATCH = 50
-
-#: The length of that pause, in seconds. It must be over 0: after ``sleep(0)``, a greenlet runs
-#: again before the event loop polls its sockets.
-YIELD_S = 0.0005
 
 
 class Figures(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,11 +70,3 @@ def created(resp: falcon.Response, location: str) -> None:
 def path_of(*segments: str) -> str:
     """Return the canonical path of a resource, from its segments."""
     return "/" + "".join(f"{quote(segment, safe='')}/" for segment in segments)
-
-
-def cooperatively(items: Iterable[T], per_batch: int = RECORDS_PER_BATCH) -> Iterator[T]:
-    """Yield items, and let other greenlets run after every ``per_batch`` of them."""
-    for count, item in enumerate(items, start=1):
-        yield item
-        if count % per_batch == 0:
-            gevent.sleep(YIELD_S)

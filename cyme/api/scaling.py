@@ -12,10 +12,11 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.replies import Figures, Ok, cooperatively, reply
+from cyme.api.replies import Figures, Ok, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
 from cyme.features.scaling.rules.inputs import GroupReport
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.groups import Queues, sorted_queues
 from cyme.models.names import group_name
 from cyme.models.parameters import QUEUES_PER_INSTANCE_MAX

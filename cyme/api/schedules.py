@@ -13,11 +13,12 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DryRunParameters, Flag, ListParameters, ScheduleParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.replies import Ok, cooperatively, path_of, reply
+from cyme.api.replies import Ok, path_of, reply
 from cyme.api.task_actions import TaskSentReply
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, key_of
 from cyme.features.schedules.runs import PastRun
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import plan_of

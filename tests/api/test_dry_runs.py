@@ -4,7 +4,7 @@ import random
 
 import gevent
 
-from cyme.api.replies import RECORDS_PER_BATCH
+from cyme.greenlets.cooperation import RECORDS_PER_BATCH
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 

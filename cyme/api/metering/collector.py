@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 from cyme.api.auth import Authenticator
 from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
-from cyme.api.replies import cooperatively
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.late_import import late_import
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState

@@ -14,12 +14,12 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from cyme.api.replies import cooperatively
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
 from cyme.errors import Overloaded
 from cyme.events.event import Cursor, EventFilter
 from cyme.events.subscription import Arrival, Subscription
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient

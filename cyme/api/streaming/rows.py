@@ -21,11 +21,12 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.api.branches import branch_reply
 from cyme.api.queues import ListedQueueReply, queue_reply
-from cyme.api.replies import cooperatively, reply
+from cyme.api.replies import reply
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
 from cyme.controller.results import FreshStatus
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.stream_client import StreamClient
 from cyme.models.access import Clearance
