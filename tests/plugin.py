@@ -122,7 +122,12 @@ def pytest_collection_modifyitems(items):
         {item.path for item in items if item.get_closest_marker(name)}
         for name in ("slow", "processes")
     )
-    items.sort(key=lambda item: (item.path not in slow, item.path not in waiting))
+    # Files of soak tests differ by many minutes, and their limits of time tell the long ones.
+    limits_s = Counter()
+    for item in items:
+        if item.get_closest_marker("soak") and (limit := item.get_closest_marker("timeout")):
+            limits_s[item.path] += limit.args[0]
+    items.sort(key=lambda it: (-limits_s[it.path], it.path not in slow, it.path not in waiting))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -18,7 +18,8 @@ from tests.inside import later_celery
 from tests.system.marks import soak
 from tests.waiting import eventually
 
-NEEDED = sorted({name for each in ALL for _, name in needed_names(each)})
+#: The first private name that each addition needs.
+NEEDED = sorted({name for each in ALL for name in sorted(it for _, it in needed_names(each))[:1]})
 
 APPLICATION = """
 import time

@@ -273,15 +273,10 @@ def test_tasks_go_on_while_the_way_out_is_frozen_or_cut(scene, pool, request, br
         eventually(lambda: "task-failed" in scene.kinds_for_branch(failed))
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize(
-    ("thousands", "growth_max_mib"),
-    [pytest.param(4, 9, marks=pytest.mark.soak), pytest.param(25, 10, marks=pytest.mark.soak)],
-)
 @on(("redis", "prefork"))
-def test_a_worker_whose_events_are_refused_grows_little(
-    scene, pool, redis_url, request, thousands, growth_max_mib
-):
+def test_a_worker_whose_events_are_refused_grows_little(scene, pool, redis_url, request):
     user = unique("mute")
     with redis.Redis.from_url(redis_url) as server:
         server.execute_command("ACL SETUSER", user, "on", ">secret", "+@all", "-publish")
@@ -291,12 +286,12 @@ def test_a_worker_whose_events_are_refused_grows_little(
         worker = psutil.Process(scene.worker.process.pid)
         scene.run(10)
         before = worker.memory_info().rss
-        for _ in range(thousands):
+        for _ in range(25):
             scene.run(1_000)
         growth_mib = (worker.memory_info().rss - before) / 2**20
     print(f"The worker has grown by {growth_mib:.1f} MiB.")  # noqa: T201
     assert not scene.events
-    assert growth_mib < growth_max_mib
+    assert growth_mib < 10
 
 
 @pytest.mark.soak

@@ -116,8 +116,10 @@ def started(url, place, *options, arguments=None, **settings):
         worker.celery.close()
 
 
-@pytest.mark.parametrize("pool", ["prefork", soak("gevent"), soak("eventlet")])
-@pytest.mark.parametrize("broker", [soak("rabbitmq_url"), "redis_url"])
+@pytest.mark.parametrize(
+    ("broker", "pool"),
+    [("redis_url", "prefork"), soak("rabbitmq_url", "gevent"), soak("redis_url", "eventlet")],
+)
 def test_an_idle_worker_has_all_slots_after_a_reconnect_and_a_new_limit(
     request, tmp_path, broker, pool
 ):

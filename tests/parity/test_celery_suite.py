@@ -24,7 +24,6 @@ from tests.parity.table import rows
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
 from tests.system.environments import environment
-from tests.system.marks import RABBITMQ, REDIS
 from tests.waiting import eventually
 
 SUITE_S = 1500
@@ -144,9 +143,10 @@ def having(outcome, outcomes):
 
 @pytest.mark.soak
 @pytest.mark.timeout(2 * SUITE_S)
-@pytest.mark.parametrize("broker", [REDIS, RABBITMQ])
-def test_no_test_of_celery_fails_only_under_cyme(suite, broker, tmp_path_factory):
-    run = partial(outcomes_on, broker=broker, suite=suite, places=tmp_path_factory)
+@pytest.mark.redis
+def test_no_test_of_celery_fails_only_under_cyme(suite, tmp_path_factory):
+    """It runs on Redis, where Cyme replaces the way in which a worker takes its messages."""
+    run = partial(outcomes_on, broker="redis", suite=suite, places=tmp_path_factory)
     outcomes = run(worker_of_cyme)
     assert len(having("passed", outcomes)) > 0.8 * len(outcomes)
     assert having("failed", outcomes) >= INTENDED.keys()

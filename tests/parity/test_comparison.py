@@ -12,7 +12,6 @@ from tests.parity.brokers import own_broker
 from tests.parity.runs import Run
 from tests.parity.scenarios import play
 from tests.parity.table import rows
-from tests.system.marks import BROKERS
 
 #: A run waits most of the time.
 RUNS_AT_ONCE = 4
@@ -81,8 +80,19 @@ def records(request, tmp_path_factory):
 @pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("feature", FEATURES)
-@pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.parametrize(
+    ("broker", "feature"),
+    [
+        pytest.param("redis", "none", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "none", marks=pytest.mark.rabbitmq),
+        pytest.param("redis", "limit", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "limit", marks=pytest.mark.rabbitmq),
+        pytest.param("redis", "preload", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "max_memory", marks=pytest.mark.rabbitmq),
+        pytest.param("redis", "release", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "move", marks=pytest.mark.rabbitmq),
+    ],
+)
 def test_a_worker_under_cyme_does_what_a_plain_worker_does(records, broker, feature):
     plain, managed = (records[broker, side].result() for side in sides_of(feature))
     assert plain["the run: missed"] == [], "the scenarios expect something else of plain Celery"

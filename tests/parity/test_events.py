@@ -147,8 +147,6 @@ def settle(holds):
     params=[
         pytest.param(("redis", "supervised"), marks=pytest.mark.redis),
         pytest.param(("rabbitmq", "attached"), marks=pytest.mark.rabbitmq),
-        pytest.param(("redis", "attached"), marks=[pytest.mark.redis, pytest.mark.soak]),
-        pytest.param(("rabbitmq", "supervised"), marks=[pytest.mark.rabbitmq, pytest.mark.soak]),
     ],
     ids="-".join,
 )

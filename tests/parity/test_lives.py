@@ -1,9 +1,10 @@
 """Whatever happens to a worker, it goes on as a plain one does, and so do all its side parts.
 
 CI plays a spread of the table in which every happening, pool, broker and way occurs. ``-m soak``
-plays the rest.
+plays a second one, and with ``CYME_TEST_ROUNDS=10`` all the rest.
 """
 
+import os
 from contextlib import contextmanager
 from itertools import product
 
@@ -21,6 +22,8 @@ from tests.waiting import eventually
 POOLS = ("prefork", "threads", "solo", "gevent", "eventlet")
 BROKERS = ("redis", "rabbitmq")
 WAYS = ("attached", "supervised")
+#: The number of spreads, with that of CI.
+ROUNDS = int(os.environ.get("CYME_TEST_ROUNDS", "2"))
 
 
 def table():
@@ -38,16 +41,16 @@ def table():
 TABLE = list(table())
 
 
-def spread():
+def spread(shift=0):
     """Yield one row for each happening. The pools and the brokers take turns."""
-    for number, happening in enumerate(HAPPENINGS):
+    for number, happening in enumerate(HAPPENINGS, shift):
         rows = [row for row in TABLE if row[:2] == (happening, POOLS[number % len(POOLS)])]
         yield rows[number % len(rows)]
 
 
 def parameters():
     chosen = list(spread())
-    for row in TABLE:
+    for row in dict.fromkeys(row for shift in range(ROUNDS) for row in spread(shift)):
         happening, *rest = row
         marks = [pytest.mark.long if row in chosen else pytest.mark.soak]
         marks.append(getattr(pytest.mark, rest[1]))

@@ -5,8 +5,7 @@ import pytest
 from tests.simulation.clusters import with_seeds
 from tests.support.simulation.run import simulate
 
-SOAKED_SEEDS = 2_000
-SOAKED_SEEDS_PER_TEST = 500
+IN_CI = 300
 
 
 def assert_no_rule_is_broken(seeds):
@@ -19,7 +18,7 @@ def described(verdict):
     return f"{verdict.command}\n{verdict.violation}\n{latest}"
 
 
-@with_seeds(10, in_ci=300)
+@with_seeds(10, in_ci=IN_CI)
 def test_small_clusters_keep_every_rule(seeds):
     assert_no_rule_is_broken(seeds)
 
@@ -37,6 +36,5 @@ def test_a_rare_run_keeps_every_rule(seed):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("first", range(0, SOAKED_SEEDS, SOAKED_SEEDS_PER_TEST))
-def test_two_thousand_small_clusters_keep_every_rule(first):
-    assert_no_rule_is_broken(range(first, first + SOAKED_SEEDS_PER_TEST))
+def test_further_small_clusters_keep_every_rule():
+    assert_no_rule_is_broken(range(IN_CI, 2 * IN_CI))

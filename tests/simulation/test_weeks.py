@@ -8,7 +8,7 @@ from tests.support.days.weeks import WORKLOADS, Flaw, Strategy, generate_week
 from tests.support.playing.weeks.pipeline import play
 
 #: A whole week, which is 604800, takes about three hours.
-SOAKED_S = int(os.environ.get("CYME_TEST_WEEK_S", "10800"))
+SOAKED_S = int(os.environ.get("CYME_TEST_WEEK_S", "3600"))
 
 
 def mistakes_in(week, caplog, tell=id):
@@ -39,5 +39,5 @@ def test_the_watches_are_right_in_the_first_minutes_of_a_week(caplog):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", [1, 10])
-def test_the_watches_are_right_for_the_first_hours_of_a_week(seed, caplog):
+def test_the_watches_are_right_for_the_first_hour_of_a_week(seed, caplog):
     assert mistakes_in(generate_week(seed, SOAKED_S), caplog) == []

@@ -8,6 +8,11 @@ def soak(*values):
     return pytest.param(*values, marks=pytest.mark.soak)
 
 
+def only_on(broker, fixture):
+    """Run a story on one broker, although a fixture of it offers both."""
+    return pytest.mark.parametrize(fixture, [broker], indirect=True)
+
+
 REDIS = pytest.param("redis", marks=pytest.mark.redis)
 RABBITMQ = pytest.param("rabbitmq", marks=pytest.mark.rabbitmq)
 

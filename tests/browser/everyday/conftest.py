@@ -1,25 +1,23 @@
-"""The six shops, and the person who works with them."""
+"""The shops, and the person who works with them."""
 
 import pytest
 
 from tests.browser.conftest import opening
 from tests.browser.everyday.person import Person
-from tests.browser.everyday.shop import KINDS, open_shop
-
-#: The shop of every run. A plain worker can do only some of the jobs.
-USUAL = ("attached", "redis")
-#: CI also runs the other broker.
-IN_CI = ("supervised", "rabbitmq")
+from tests.browser.everyday.shop import open_shop
 
 
-def _set_up(kind, broker):
-    marks = [getattr(pytest.mark, broker)]
-    if (kind, broker) != USUAL:
-        marks.append(pytest.mark.long if (kind, broker) == IN_CI else pytest.mark.soak)
+def _set_up(kind, broker, *marks):
+    marks = [getattr(pytest.mark, broker), *marks]
     return pytest.param((kind, broker), marks=marks, id=f"{kind}-{broker}")
 
 
-SET_UPS = [_set_up(kind, broker) for broker in ("redis", "rabbitmq") for kind in KINDS]
+#: Each kind of shop and each broker occurs. A plain worker can do only some of the jobs.
+SET_UPS = [
+    _set_up("attached", "redis"),
+    _set_up("supervised", "rabbitmq", pytest.mark.long),
+    _set_up("plain", "redis", pytest.mark.soak),
+]
 
 
 @pytest.fixture(scope="module", params=SET_UPS)

@@ -242,8 +242,9 @@ def test_a_full_redis_lets_no_mark_expire_and_one_that_refuses_writes_shows_no_d
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("pool", ["prefork", "gevent"])
-@pytest.mark.parametrize("way", ["tls", "sentinel", "socket"])
+@pytest.mark.parametrize(
+    ("way", "pool"), [("tls", "gevent"), ("sentinel", "prefork"), ("socket", "prefork")]
+)
 def test_every_way_to_redis_has_a_session_that_is_renewed(tmp_path, way, pool):
     with ExitStack() as stack:
         options = {}

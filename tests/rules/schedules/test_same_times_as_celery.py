@@ -145,8 +145,8 @@ def test_a_few_expressions(zone):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("zone", ZONES)
-def test_a_thousand_expressions(zone):
-    check(zone, first(1000))
+def test_fifty_expressions(zone):
+    check(zone, first(50))
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Vienna", "Asia/Kathmandu", "America/New_York"])

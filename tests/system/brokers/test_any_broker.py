@@ -1,4 +1,4 @@
-"""The same stories on every kind of broker, with a worker on each of two branches."""
+"""The same stories on every kind of relayed broker, with a worker on each of two branches."""
 
 import json
 import sys
@@ -21,12 +21,9 @@ LOWEST_KOMBU = "5.2.4"
 
 KINDS = (
     pytest.param("sqs", marks=pytest.mark.soak),
-    pytest.param("sqlalchemy", marks=pytest.mark.soak),
     pytest.param("mariadb", marks=(pytest.mark.soak, pytest.mark.mysql)),
     pytest.param("sqs-lowest", marks=pytest.mark.soak),
     pytest.param("sqlalchemy-lowest", marks=pytest.mark.soak),
-    pytest.param("rabbitmq", marks=(pytest.mark.soak, pytest.mark.rabbitmq)),
-    pytest.param("redis", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("mongodb", marks=pytest.mark.soak),
     pytest.param("pgmq", marks=(pytest.mark.soak, pytest.mark.postgres)),
@@ -72,9 +69,7 @@ def broker_of(kind, stack, directory):
         options = {"init_extension": False, "wait_time_seconds": 1}
         url = url.replace("postgresql:", "pgmq:")
         return f"broker_url={url!r}, broker_transport_options={options}", {}
-    url = stack.enter_context(
-        servers.rabbitmq() if kind == "rabbitmq" else servers.redis_database()
-    )
+    url = stack.enter_context(servers.redis_database())
     if kind == "redis-with-provider":
         url += "?credential_provider=redis.UsernamePasswordCredentialProvider"
     return f"broker_url={url!r}", {}
@@ -87,8 +82,7 @@ def shop(request, tmp_path_factory):
         made = stack.enter_context(shop_with(*broker))
         made.kind = request.param
         made.interpreter = interpreter_of(made.kind)
-        is_relayed = "through the application" in made.create()
-        assert is_relayed is (made.kind not in {"rabbitmq", "redis"})
+        assert "through the application" in made.create()
         made.start("w1", 0)
         made.start("w2", 1, pool="threads")
         yield made
@@ -165,7 +159,7 @@ def test_a_release_that_fails_its_gate_goes_back(shop):
 
 def test_a_limit_is_refused_only_where_it_cannot_work(shop):
     answer = shop.cyme("limit mail -a shop --at-once 1", None)
-    assert ("Limits need RabbitMQ" in answer) is not shop.kind.startswith(("redis", "rabbitmq"))
+    assert ("Limits need RabbitMQ" in answer) is not shop.kind.startswith("redis")
     if "Limits need" not in answer:
         shop.python("[mail.delay('limited', 3) for _ in range(4)]")
         eventually(lambda: shop.branch.get("/shop/limits/mail/")["in_use"] == 1, 60)

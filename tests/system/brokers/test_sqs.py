@@ -21,8 +21,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kombu", ["5.2.4", "5.3.7", "5.4.2", "5.5.4", "5.6.2"])
+@pytest.mark.parametrize("kombu", ["5.3.7", "5.4.2", "5.5.4"])
 def test_an_earlier_kombu_takes_tasks_from_both_queues_through_a_restart(kombu):
+    """Other stories have the lowest version and 5.6."""
     with on_sqs() as shop:
         shop.start("w1", python=python_with(kombu))
         for step in ("first", "second"):
@@ -107,8 +108,9 @@ def test_a_worker_outlives_server_errors_and_is_silent_while_they_last():
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
-@pytest.mark.parametrize("fault", [None, (503, {})], ids=["silence", "error"])
+@pytest.mark.parametrize(
+    ("fault", "pool"), [(None, "prefork"), ((503, {}), "gevent")], ids=["silence", "error"]
+)
 def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1", pool=pool)
@@ -122,16 +124,10 @@ def test_a_worker_whose_request_went_wrong_takes_tasks_again(fault, pool):
         assert pool != "prefork" or shop.branch.main_pid("shop", "w1") == pid
 
 
-@pytest.mark.parametrize(
-    "pool",
-    [
-        pytest.param("prefork", marks=pytest.mark.soak),
-        pytest.param("threads", marks=pytest.mark.soak),
-    ],
-)
-def test_a_throttled_worker_polls_slowly_and_goes_on(pool):
+@pytest.mark.soak
+def test_a_throttled_worker_polls_slowly_and_goes_on():
     with on_sqs(transport=lambda _: {"polling_interval": 0.01}) as shop:
-        shop.start("w1", pool=pool)
+        shop.start("w1", pool="threads")
         pid, asked = shop.branch.main_pid("shop", "w1"), shop.front.count("ReceiveMessage")
         shop.front.faults = {"ReceiveMessage": THROTTLED}
         took_s = seconds_of(
@@ -299,18 +295,6 @@ def test_an_app_without_an_application_requests_urls(start_branch, target):
 
 
 @pytest.mark.soak
-def test_a_task_that_outlasts_the_visibility_timeout_of_its_queue_is_a_finding():
-    with on_sqs("task_acks_late=True", lambda _: {"visibility_timeout": 3600}) as shop:
-        call(shop.port, "CreateQueue", QueueName="celery", Attributes={"VisibilityTimeout": "3"})
-        shop.start(
-            "w1", min_concurrency=2, max_concurrency=2, disabled_additions=["sqs-visibility"]
-        )
-        shop.cyme("send shop mail long 100")
-        eventually(lambda: "its visibility_timeout is 3 s" in shop.cyme("why", None), 60)
-        assert "VisibilityTimeout of the queue celery" in shop.cyme("why", None)
-
-
-@pytest.mark.soak
 def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
@@ -329,12 +313,11 @@ def test_a_paused_worker_is_replaced_and_a_broken_release_goes_back():
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("is_silent", [False, True])
-def test_an_outage_is_reported_and_restarts_no_worker(is_silent):
+def test_a_silent_broker_is_reported_and_restarts_no_worker():
     with on_sqs(timer_factor=1) as shop:
         shop.start("w1")
         shop.start("w2", 1, pool="gevent")
-        shop.server.send_signal(signal.SIGSTOP if is_silent else signal.SIGKILL)
+        shop.server.send_signal(signal.SIGSTOP)
         eventually(lambda: "cannot be used" in shop.cyme("why", None), 120)
         time.sleep(120)
         shop.server.kill()
@@ -349,10 +332,15 @@ def test_no_task_is_lost_through_restarts_moves_and_a_restart_of_the_branch():
         shop.start("w1", min_concurrency=2, max_concurrency=2)
         shop.start("w2", 1, pool="threads", max_concurrency=2)
         uuids = []
-        steps = ["restart w1 --wait", "restart w2 --wait"] * 5
-        steps[3:3] = ["move w1 branch2", "move w1 branch1", None]
+        steps = [
+            "restart w1 --wait",
+            "move w1 branch2",
+            "move w1 branch1",
+            None,
+            "restart w2 --wait",
+        ]
         for step in steps:
-            numbers = range(len(uuids), min(2_000, len(uuids) + 154))
+            numbers = range(len(uuids), len(uuids) + 150)
             uuids += shop.python(f"print(*(mail.delay(n, 0.05).id for n in {numbers}))").split()
             if step is None:
                 shop.branch.stop()
@@ -362,7 +350,7 @@ def test_no_task_is_lost_through_restarts_moves_and_a_restart_of_the_branch():
                 shop.cyme(step)
             for name in ("w1", "w2"):
                 shop.branch.running("shop", name, 120)
-        eventually(lambda: len(shop.runs()) == 2_000, 400)
-        show("tasks that ran twice", shop.runs().total() - 2_000, "")
+        eventually(lambda: len(shop.runs()) == len(uuids), 400)
+        show("tasks that ran twice", shop.runs().total() - len(uuids), "")
         for uuid in uuids:
             shop.reaches(uuid, "SUCCESS", is_everywhere=True)

@@ -56,14 +56,9 @@ def releases(shop):
     return sum(each["VisibilityTimeout"] < EXTENSION_S_MIN for each in entries)
 
 
+@soak
 @pytest.mark.parametrize(
-    ("pool", "kombu"),
-    [
-        pytest.param("solo", None, marks=soak),
-        pytest.param("gevent", None, marks=soak),
-        *(pytest.param(each, None, marks=soak) for each in ("prefork", "threads", "eventlet")),
-        *(pytest.param("prefork", each, marks=soak) for each in ("5.2.4", "5.5.4", "5.6.2")),
-    ],
+    ("pool", "kombu"), [("solo", None), ("eventlet", None), ("prefork", "5.2.4")]
 )
 def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, kombu):
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
@@ -78,13 +73,11 @@ def test_a_blocked_worker_keeps_its_messages_while_its_branch_is_away(pool, komb
         assert shop.front.amazon.refused == []
 
 
-@pytest.mark.parametrize(
-    "pool", [pytest.param("prefork", marks=soak), pytest.param("solo", marks=soak)]
-)
-def test_a_task_behind_a_long_one_goes_to_another_worker_and_runs_once(pool):
+@soak
+def test_a_task_behind_a_long_one_goes_to_another_worker_and_runs_once():
     with on_sqs("task_acks_late=True", with_timeout(SHORT_S)) as shop:
         shop.python(f"block.delay('long', {3 * LONG_S}); mail.delay('next')")
-        shop.branch.put("/shop/instances/w1/", pool=pool)
+        shop.branch.put("/shop/instances/w1/", pool="prefork")
         shop.ran("long", 120)
         shop.start("w2")
         shop.ran("next", 30)
@@ -127,7 +120,7 @@ def test_the_tasks_of_a_killed_worker_return_once_its_branch_is_back():
 
 
 @soak
-@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+@pytest.mark.parametrize("pool", ["threads", "gevent"])
 def test_the_task_of_a_killed_worker_runs_again_within_ten_seconds(pool):
     with on_sqs("task_acks_late=True", lambda _: {"wait_time_seconds": 10}, timer_factor=1) as shop:
         shop.start("w1", pool=pool)

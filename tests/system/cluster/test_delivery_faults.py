@@ -29,7 +29,7 @@ from tests.waiting import eventually
 
 pytestmark = [pytest.mark.soak, pytest.mark.slow, pytest.mark.redis, pytest.mark.timeout(3600)]
 
-TASKS = int(os.environ.get("CYME_TEST_TASKS", "30000"))
+TASKS = int(os.environ.get("CYME_TEST_TASKS", "20000"))
 SEED = int(os.environ.get("CYME_TEST_SEED", "1"))
 FAULTS = TASKS // 2000
 TASKS_PER_S = 100

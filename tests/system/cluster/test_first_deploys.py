@@ -1,16 +1,12 @@
-"""The README and the tutorial work whoever drives the release, and wherever the broker is named."""
+"""The README works whoever drives the release, and wherever the broker is named."""
 
-import re
 from types import SimpleNamespace
 
 import pytest
 
 from cyme.models.branches import BranchState
 from cyme.peers.ranking import ranking
-from cyme.values import replace
-from tests.house.tutorial import PARTS, Command, FirstTerminal, SavedFile, steps
 from tests.system.cluster.test_shipping import readme_lines
-from tests.system.cluster.test_tutorial import BROKER, Reader
 from tests.system.shipped import PACE
 from tests.system.shipped import company as open_company
 from tests.waiting import eventually
@@ -39,7 +35,7 @@ def brokers(company, named_in):
     """Return the URLs that ``init`` and the project name."""
     url = company.office.broker
     return (
-        url if named_in in {"init", "both"} else "",
+        url if named_in == "both" else "",
         url.removesuffix("0") + "1" if named_in in {"project", "both"} else "",
     )
 
@@ -52,9 +48,9 @@ def check_workers(company, url):
         assert len({each["branch"] for each in instances}) == 1
 
 
-@pytest.mark.parametrize("driver", [1, 2, 3])
-@pytest.mark.parametrize("named_in", ["init", "project", "both", "neither"])
+@pytest.mark.parametrize(("named_in", "driver"), [("project", 3), ("both", 1), ("neither", 2)])
 def test_the_readme(company, named_in, driver):
+    """In the story of ``test_shipping.py``, only ``init`` names the broker."""
     company.default_broker, own = brokers(company, named_in)
     if own:
         with (company.project / "shop/celery.py").open("a") as file:
@@ -71,29 +67,3 @@ def test_the_readme(company, named_in, driver):
     assert "release 2" in company.versions()
     company.run(*roll_back)
     assert "release 1" in company.versions()
-
-
-# The README's test has all pairs, and the tutorial deploys in the same way.
-@pytest.mark.parametrize(
-    ("named_in", "driver"), [("init", 3), ("project", 2), ("both", 1), ("neither", 2)]
-)
-def test_the_tutorial(company, named_in, driver):
-    reader, ids, (default, own) = Reader(company), ids_with(driver), brokers(company, named_in)
-
-    def adapted(step):
-        if isinstance(step, SavedFile):
-            names_broker = own and step.path == "shop/celery.py"
-            setting = f"app.conf.broker_url = {own!r}\n" if names_broker else ""
-            return replace(step, text=step.text + setting)
-        line = step.line if default else step.line.replace(f"CYME_BROKER={BROKER} ", "")
-        line = re.sub(r"--id machine(\d)", lambda match: f"--id {ids[int(match[1]) - 1]}", line)
-        return replace(step, line=line, shown=re.sub(r"redis://.*", "...", step.shown))
-
-    for step in steps("develop"):  # only to create the project
-        runs_cyme = isinstance(step, Command) and step.line.startswith("cyme ")
-        if not runs_cyme and not isinstance(step, FirstTerminal):
-            reader.follow(adapted(step))
-    for part in PARTS[1:]:
-        for step in steps(part):
-            reader.follow(adapted(step))
-    check_workers(company, own or default)

@@ -1,4 +1,4 @@
-"""A group of three replaces a machine twenty times under a generated day, and nobody tidies up.
+"""A group of three replaces a machine six times under a generated day, and nobody tidies up.
 
 Each way in which a machine goes comes twice. ``CYME_TEST_SEED`` chooses another day,
 ``CYME_TEST_ROUNDS`` a longer run, and ``-s`` shows the figures.

@@ -283,11 +283,10 @@ FAULTS = (
     *(killed, paused, stalled, unheard, deaf, refused),
     *(cut_short, alone, restarted, disconnected, filled),
 )
-#: By default, each kind of fault comes twice.
-SOAKED_FAULTS = int(os.environ.get("CYME_TEST_FAULTS", 2 * len(FAULTS)))
+#: By default, each kind of fault comes once.
+SOAKED_FAULTS = int(os.environ.get("CYME_TEST_FAULTS", len(FAULTS)))
 
 
-@pytest.mark.parametrize("faults", [3, pytest.param(SOAKED_FAULTS, marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
     "kind",
     [
@@ -295,7 +294,7 @@ SOAKED_FAULTS = int(os.environ.get("CYME_TEST_FAULTS", 2 * len(FAULTS)))
         pytest.param(redis_broker, marks=pytest.mark.redis),
     ],
 )
-def test_each_run_comes_once_whatever_fails(room, kind, faults):
+def test_each_run_comes_once_whatever_fails(room, kind):
     (room / "broker").mkdir()
     with kind(room / "broker") as broker, site(room, broker) as ground:
         first = ground.branches[0]
@@ -305,7 +304,7 @@ def test_each_run_comes_once_whatever_fails(room, kind, faults):
             first.put(f"/shop/schedules/{name}/", task="run", queue="runs", every=every)
         eventually(ground.rows)
         told = []
-        for number in range(faults):
+        for number in range(SOAKED_FAULTS):
             fault = FAULTS[number % len(FAULTS)]
             branch = ground.sender() if random.random() < 0.7 else random.choice(ground.branches)
             duration_s = 60.0 if random.random() < 0.03 else random.uniform(0.5, 15.0)

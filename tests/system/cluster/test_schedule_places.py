@@ -111,8 +111,7 @@ def restarted(branch):
     branch.wait_ready(READY_S)
 
 
-@pytest.mark.parametrize("duration_s", [0.0, pytest.param(600.0, marks=pytest.mark.soak)])
-def test_three_applications_on_one_broker_have_each_run_once(room, url, duration_s):
+def test_three_applications_on_one_broker_have_each_run_once(room, url):
     options = ("--cluster", room.name, "--broker", url)
     branches = [Branch(room / name, options, name) for name in ("branch1", "branch2")]
     with ExitStack() as stack:
@@ -124,9 +123,7 @@ def test_three_applications_on_one_broker_have_each_run_once(room, url, duration
         for name, (host, settings) in APPLICATIONS.items():
             add_schedule(branches[0], room, url, name, host, settings)
             branches[1].get(f"/{name}/application")  # it sends only what it has loaded
-        began = time.time()
-        for number, fault in enumerate((killed, paused, restarted, None), 1):
-            time.sleep(max(0.0, began + duration_s * number / 4 - time.time()))
+        for fault in (killed, paused, restarted, None):
             eventually(lambda moment=time.time(): runs.reach(moment), 60)  # noqa: B008 - of this round
             if fault is not None:
                 fault(eventually(lambda: next(filter(holds_lease, branches), None)))

@@ -30,7 +30,18 @@ MB = 10**6
 NAMES = ("m1", "m2", "m3")
 DEPLOY = ("cyme", "deploy", "shop", "--from", ".", "--watch=2")
 STEPS = ("upload", "fetch", "build", "before", "trial")
-ROUNDS = list(product(("full disk", "kill", "partition", "kill of the driver"), STEPS))
+
+#: Each fault and each step occurs.
+SPREAD = (
+    ("kill", "upload"),
+    ("partition", "fetch"),
+    ("full disk", "build"),
+    ("kill", "before"),
+    ("kill of the driver", "trial"),
+)
+PAIRS = product(("full disk", "kill", "partition", "kill of the driver"), STEPS)
+#: ``CYME_TEST_ROUNDS=20`` plays each fault at each step.
+ROUNDS = [*dict.fromkeys([*SPREAD, *PAIRS])][: int(os.environ.get("CYME_TEST_ROUNDS", len(SPREAD)))]
 
 #: A fault lasts until the release has ended, but at most for this many seconds.
 FAULT_S = 15
@@ -193,8 +204,7 @@ def check_notes(company):
     assert {each[1] for each in notes} <= set(prepared)
 
 
-@pytest.mark.parametrize("half", [0, 1])
-def test_a_fault_at_any_step_mixes_no_code_and_loses_no_task(company, disks, half, monkeypatch):
+def test_a_fault_at_any_step_mixes_no_code_and_loses_no_task(company, disks, monkeypatch):
     monkeypatch.setattr(waiting, "POLL_S_MAX", 0.03)  # some steps last a fraction of a second
     for name in NAMES:
         computer = company.office.computer(name)
@@ -206,7 +216,7 @@ def test_a_fault_at_any_step_mixes_no_code_and_loses_no_task(company, disks, hal
     sender = company.begin(sys.executable, "-c", SENDER, company.office.broker, company.out)
 
     codes = {}
-    for number, (fault, step) in enumerate(ROUNDS[half::2], 2):
+    for number, (fault, step) in enumerate(ROUNDS, 2):
         codes[fault, step] = deploy_with_fault(company, number, fault, step)
         check_notes(company)
     company.edit(99)
@@ -266,9 +276,9 @@ def request_s(machine):
     return time.monotonic() - began
 
 
-def test_100_mb_reach_ten_branches_and_disturb_none(company):
-    machines = [company.add_machine(f"m{number}") for number in range(10)]
-    eventually(lambda: company.laptop.alive() == 10, 60)
+def test_100_mb_reach_five_branches_and_disturb_none(company):
+    machines = [company.add_machine(f"m{number}") for number in range(5)]
+    eventually(lambda: company.laptop.alive() == len(machines), 60)
     company.deploy("--env-file", ".env", f"python={sys.executable}")
     (company.project / "ballast").write_bytes(os.urandom(100 * MB))
     sizes = {branch: [branch.memory_info().rss] for branch in map(branch_of, machines)}

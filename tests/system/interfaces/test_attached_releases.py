@@ -15,6 +15,7 @@ from cyme.client import Client
 from tests.brokers.tasks.ground import celery_app, unique
 from tests.inside.attached.workers import attached_worker
 from tests.system.interfaces.test_attached_rules import Watch
+from tests.system.marks import RABBITMQ, REDIS, only_on
 from tests.system.proxy import proxy_to
 from tests.waiting import eventually
 
@@ -103,6 +104,7 @@ def platform(start_branch, room, empty_broker_url):
             yield platform
 
 
+@only_on(REDIS, "empty_broker_url")
 def test_a_good_release_passes_and_a_broken_one_fails(platform):
     assert "first release" in platform.wait("v1", code=8)
     assert "the workers run v1" in platform.wait("shop/v2", "--wait-timeout", "1", code=3)
@@ -130,6 +132,7 @@ def test_a_good_release_passes_and_a_broken_one_fails(platform):
     eventually(lambda: platform.releases() == history, 60)
 
 
+@only_on(RABBITMQ, "empty_broker_url")
 def test_each_kind_of_fault_fails_its_release(platform):
     worker = platform.start("renames")
     assert "failed: pay raised NotRegistered" in platform.verdict("renames")
@@ -143,6 +146,7 @@ def test_each_kind_of_fault_fails_its_release(platform):
     assert platform.releases()[-1] == ("crashes", "failed")
 
 
+@only_on(REDIS, "empty_broker_url")
 def test_a_trial_outlasts_its_watch(platform, start_branch):
     platform.start("v2")
     eventually(lambda: not platform.verdict("v2", 0).startswith("absent"), 60)
@@ -159,21 +163,26 @@ def test_a_trial_outlasts_its_watch(platform, start_branch):
     assert platform.releases() == [("v2", "unknown"), ("raises", "failed")]
 
 
+@only_on(RABBITMQ, "empty_broker_url")
 def test_good_releases_pass_beside_a_task_that_fails_now_and_then(platform):
     old = platform.first
-    for number in range(2, 10):
+    for number in (2, 3):
         new = platform.start(f"v{number}")
         if number % 2:  # otherwise it is a canary
             stop(old)
         assert platform.verdict(f"v{number}").startswith("good")
         stop(old)
         old = new
-    assert len(platform.releases()) == 9
+    assert len(platform.releases()) == 3
 
 
 @pytest.mark.parametrize(
-    ("fault", "length_s", "release", "verdict"),
-    [("cut", 3, "v2", "good"), ("hang", 50, "v2", "good"), ("cut", 3, "raises", "failed: pay")],
+    ("empty_broker_url", "fault", "length_s", "release", "verdict"),
+    [
+        pytest.param("redis", "hang", 50, "v2", "good", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "cut", 3, "raises", "failed: pay", marks=pytest.mark.rabbitmq),
+    ],
+    indirect=["empty_broker_url"],
 )
 def test_an_outage_of_the_broker_decides_no_trial(
     start_branch, room, empty_broker_url, *, fault, length_s, release, verdict

@@ -7,6 +7,7 @@ import pytest
 from tests.brokers.stored_rules import lose_rules, open_store, stored_ids, stored_limits
 from tests.inside.attached.workers import APPLICATION, attached_worker
 from tests.system.command import Cyme
+from tests.system.marks import RABBITMQ, REDIS, only_on
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]
@@ -67,6 +68,7 @@ def test_rules_outlast_their_branch_and_a_loss_at_the_broker(start_branch, room,
             eventually(lambda: old.limits() == [], 60)
 
 
+@only_on(RABBITMQ, "empty_broker_url")
 def test_an_attached_worker_ends_and_repeats_tasks(start_branch, room, empty_broker_url):
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=PAYING) as worker:
@@ -97,6 +99,7 @@ def test_a_plain_worker_runs_the_line_of_a_killed_one(start_branch, room, empty_
     eventually(lambda: "2 tasks of note returned" in watch.cyme("get", "events").out)
 
 
+@only_on(REDIS, "empty_broker_url")
 def test_a_watch_of_plain_workers_stores_no_rule(start_branch, room, empty_broker_url):
     watch = Watch(start_branch, empty_broker_url, "one")
     with attached_worker(empty_broker_url, room, code=""), open_store(empty_broker_url) as store:

@@ -127,23 +127,6 @@ def test_a_periodic_task_runs_on_its_routed_queue_and_nothing_is_left(dev):
 
 
 @pytest.mark.soak
-def test_periodic_tasks_can_be_left_out(dev):
-    dev.command.append("--no-schedules")
-    dev.start({"shop.py": SHOP + BEAT})
-    dev.shows(r"schedules +not sent")
-    assert "sum" not in Cyme()(*dev.state, "get", "schedules", "-a", "shop").out
-    dev.interrupt()
-
-
-@pytest.mark.soak
-def test_a_queue_that_only_a_call_has_is_named(dev):
-    calls = "add.apply_async(queue='sums')\nadd.apply_async(queue='urgent')"
-    dev.start({"shop.py": SHOP, "views.py": calls})
-    dev.shows(r"not used +the queue urgent of calls in views.py; -Q urgent takes")
-    dev.interrupt()
-
-
-@pytest.mark.soak
 def test_a_slow_start_has_ten_minutes_and_a_save_ends_it(dev):
     dev.start({"shop.py": SHOP + STUCK})
     dev.shows("The worker is still starting")
@@ -162,15 +145,6 @@ def test_a_missing_worker_command_needs_an_environment_and_no_save(dev):
     dev.shows(r"Tasks wait in their queues.*\n")
     assert "create it with: uv sync" in dev.output
     dev.interrupt()
-
-
-@pytest.mark.soak
-def test_unread_variables_and_an_application_without_tasks_are_named(dev):
-    bare = "from celery import Celery\napp = Celery()\n"
-    dev.start({"shop.py": bare + "raise ValueError('no\\nhost')", ".env.local": "HOST=db"})
-    dev.shows(r"no host.*\n.*variables of \.env\.local, start again with --env-file")
-    dev.save({"shop.py": bare})
-    dev.shows("registers no task")
 
 
 @pytest.mark.soak

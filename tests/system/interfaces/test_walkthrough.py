@@ -6,7 +6,6 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.system.curl import curl
-from tests.system.marks import soak
 from tests.system.remote import consumed_queues
 from tests.system.target import VERBS, Seen
 from tests.waiting import eventually
@@ -14,15 +13,8 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 
-@pytest.fixture(params=["embedded", soak("redis"), soak("rabbitmq")])
-def broker_arguments(request):
-    if request.param == "embedded":
-        return ()
-    return ("--broker", request.getfixturevalue(f"{request.param}_url"))
-
-
-def test_the_introduction_works_as_it_is_written(start_branch, broker_arguments, target):
-    branch = start_branch(*broker_arguments)
+def test_the_introduction_works_as_it_is_written(start_branch, target):
+    branch = start_branch()
     url = branch.url
 
     # A new application, and one with a broker of its own.

@@ -15,6 +15,7 @@ from cyme.client import Client
 from tests.branch.running import start_refused
 from tests.system.branches import clean_environment
 from tests.system.command import Cyme
+from tests.system.marks import RABBITMQ, REDIS, only_on
 from tests.waiting import eventually
 
 SHOP = """
@@ -91,6 +92,7 @@ def plain_worker(room, url, code=SHOP, options=("-c", "1")):
 
 @pytest.mark.soak
 @pytest.mark.timeout(300)
+@only_on(RABBITMQ, "empty_broker_url")
 def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, empty_broker_url):
     url = empty_broker_url
     branch = start_branch("--watch", "--broker", url)
@@ -122,6 +124,7 @@ def test_a_plain_worker_is_watched_until_its_queue_has_none(start_branch, room, 
 
 @pytest.mark.soak
 @pytest.mark.timeout(300)
+@only_on(REDIS, "empty_broker_url")
 def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, empty_broker_url):
     url, branch = empty_broker_url, start_branch("--watch", "--broker", empty_broker_url)
     cyme, data = partial(Cyme(), "--url", branch.url), partial(Cyme().data, "--url", branch.url)
@@ -192,7 +195,14 @@ def test_a_worker_without_cyme_is_inspected_and_controlled(start_branch, room, e
 
 @pytest.mark.soak
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("serializer", ["own", "pickle"])
+@pytest.mark.parametrize(
+    ("empty_broker_url", "serializer"),
+    [
+        pytest.param("redis", "own", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "pickle", marks=pytest.mark.rabbitmq),
+    ],
+    indirect=["empty_broker_url"],
+)
 def test_the_application_decides_how_its_workers_are_reached(
     start_branch, room, empty_broker_url, serializer
 ):

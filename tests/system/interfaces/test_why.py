@@ -11,7 +11,7 @@ from tests import servers
 from tests.launches import APP_DIRECTORY
 from tests.own_servers import free_port
 from tests.system.clusters import know_each_other, together
-from tests.system.marks import BROKERS, REDIS
+from tests.system.marks import BROKERS, RABBITMQ, REDIS, only_on
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -97,6 +97,7 @@ def shop(url):
 
 
 @pytest.mark.soak
+@only_on(REDIS, "url")
 def test_a_task_in_a_greenlet_shows_where_it_waits(shop):
     shop.add("green", pool="gevent", max_concurrency=2)
     uuids = [shop.send("green", "nap", FOR_EVER) for _ in range(2)]
@@ -166,6 +167,7 @@ def test_no_worker_knows_the_task(shop):
 
 
 @pytest.mark.soak
+@only_on(RABBITMQ, "url")
 def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
     shop.add("picky", pool="solo")
     shop.send("picky", "nap", 3)
@@ -176,6 +178,7 @@ def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
 
 
 @pytest.mark.soak
+@only_on(REDIS, "url")
 def test_the_rest_of_a_failed_chain_is_never_sent(shop):
     shop.add("chained")
     with Celery(broker=shop.url, set_as_current=False) as celery:
@@ -186,6 +189,7 @@ def test_the_rest_of_a_failed_chain_is_never_sent(shop):
 
 
 @pytest.mark.soak
+@only_on(RABBITMQ, "url")
 def test_a_rate_limit_holds_others_up(shop):
     shop.add("limited")
     shop.send("limited", "limited", times=4)

@@ -6,7 +6,7 @@ import pytest
 from celery import chain, group
 
 from tests.system.branches import lives
-from tests.system.marks import BROKERS
+from tests.system.marks import BROKERS, RABBITMQ, REDIS
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -79,7 +79,7 @@ def test_an_id_of_the_application_is_free_after_its_message_and_a_restart(open_p
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.parametrize("broker", [RABBITMQ])
 def test_another_app_keeps_its_task_of_a_cancelled_id(open_post, broker):
     post = open_post(broker)
     env = post.env | {"POST_QUEUE": f"{post.queue}-twin"}
@@ -99,7 +99,7 @@ def test_another_app_keeps_its_task_of_a_cancelled_id(open_post, broker):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.parametrize("broker", [REDIS])
 def test_a_group_is_cancelled_by_its_id(open_post, broker):
     post = open_post(broker)
 

@@ -25,6 +25,7 @@ from tests.own_servers import answers, free_port, redis_server
 from tests.system.branches import clean_environment
 from tests.system.command import Cyme
 from tests.system.environments import environment
+from tests.system.marks import RABBITMQ, REDIS, only_on
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes, pytest.mark.timeout(600)]
@@ -169,8 +170,15 @@ def careful(seconds): time.sleep(seconds)
 
 
 @soak
-@pytest.mark.parametrize("is_warned", [False, True], ids=["killed", "killed after TERM"])
-@pytest.mark.parametrize("options", [(), ("--include", "cyme.attach")], ids=["plain", "attached"])
+@pytest.mark.parametrize(
+    ("empty_broker_url", "is_warned", "options"),
+    [
+        pytest.param("redis", False, (), marks=pytest.mark.redis),
+        pytest.param("rabbitmq", True, ("--include", "cyme.attach"), marks=pytest.mark.rabbitmq),
+    ],
+    ids=["plain, killed", "attached, killed after TERM"],
+    indirect=["empty_broker_url"],
+)
 def test_a_task_that_is_lost_with_its_workers(site, empty_broker_url, is_warned, options):
     worker = site.open(empty_broker_url, EXPORTS).worker("-c", "3", *options)
     site.send("export", 1)
@@ -258,6 +266,7 @@ def careful(seconds): time.sleep(seconds)
 
 
 @soak
+@only_on(REDIS, "empty_broker_url")
 def test_a_task_without_a_time_limit_that_hangs(site, empty_broker_url):
     worker = site.open(empty_broker_url, FETCHES).worker()
     for name in ("fetch", "careful"):
@@ -281,6 +290,7 @@ def order(): export.delay()
 
 
 @soak
+@only_on(RABBITMQ, "empty_broker_url")
 def test_short_tasks_behind_a_long_one(site, empty_broker_url):
     worker = site.open(empty_broker_url, MIXED).worker()
     for rounds in (1, 2):
@@ -310,6 +320,7 @@ def careful(): time.sleep(1)
 
 
 @soak
+@only_on(REDIS, "empty_broker_url")
 def test_periodic_runs_that_overlap(site, empty_broker_url):
     site.open(empty_broker_url, SYNCS).worker("-c", "4")
     beat = site.celery("beat")
@@ -372,6 +383,7 @@ def careful(self):
 
 
 @soak
+@only_on(RABBITMQ, "empty_broker_url")
 def test_retries_without_backoff(site, empty_broker_url):
     worker = site.open(empty_broker_url, CHARGES).worker()
     (site.room / "outage").touch()
@@ -413,6 +425,9 @@ def test_more_processes_than_a_container_can_carry(site, redis_url, controller):
     site.stack.callback(group.rmdir)
     site.stack.callback(eventually, lambda: not (group / "tasks").read_text())
     (group / file).write_text(limit)
+    if controller == "cpu":
+        # A group weighs as much as one process, so on a busy machine it never reaches its quota.
+        (group / "cpu.shares").write_text(str(100 * 1024))
     inside = {"before": ("sh", "-c", f'echo $$ > {group}/cgroup.procs; exec "$@"', "sh")}
     attached = ("--include", "cyme.attach")
     worker = site.open(redis_url, LOADS).worker(*attached, "-c", "4", **inside)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.system.marks import BROKERS
+from tests.system.marks import BROKERS, REDIS, only_on
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -60,6 +60,7 @@ def test_the_tasks_of_one_customer_are_read_retried_and_cancelled(post):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
+@only_on(REDIS, "post")
 def test_a_retry_of_ten_thousand_matches_misses_none(post):
     for number in range(11_000):
         post.send("weigh", f"{'other' if number % 11 == 0 else 'acme'}-{number}")

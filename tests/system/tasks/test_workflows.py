@@ -162,7 +162,7 @@ def office(request, branch, room, kinds):
             post.app.backend.result_consumer.drainer.stop()
 
 
-KINDS = ["redis+redis", *map(soak, ["redis+database", "rabbitmq+redis", "rabbitmq+database"])]
+KINDS = ["redis+redis", soak("rabbitmq+database")]
 
 
 @pytest.fixture

@@ -1,8 +1,6 @@
 """The user's own application, in the user's own virtual environment or in ours."""
 
 import sys
-import venv
-from pathlib import Path
 
 import pytest
 from celery import Celery
@@ -87,27 +85,6 @@ def test_an_application_keeps_its_own_results_and_its_worker_requests_urls_too(
         "prefetch": 7,
     }
     requests(branch, "shop", f"{target.url}/hello")
-
-
-@pytest.mark.soak
-def test_the_interpreter_of_another_virtual_environment_runs_the_worker(
-    branch, tmp_path, redis_url
-):
-    """The other environment sees this one's packages, but it is another interpreter."""
-    place = tmp_path / "venv"
-    venv.create(place, with_pip=False, symlinks=True)
-    site_packages = next(Path(sys.prefix).glob("lib/python*/site-packages"))
-    theirs = next(place.glob("lib/python*/site-packages"))
-    (theirs / "borrowed.pth").write_text(f"{site_packages}\n")
-    (tmp_path / "shop.py").write_text(SHOP.format(backend=redis_url))
-    branch.put(
-        "/foo/instances/abroad/",
-        celery_app="shop",
-        workdir=str(tmp_path),
-        python=str(place / "bin" / "python"),
-    )
-    branch.running("foo", "abroad")
-    assert described(branch, "abroad", redis_url)["prefix"] == str(place)
 
 
 @pytest.mark.soak

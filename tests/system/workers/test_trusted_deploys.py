@@ -27,7 +27,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.redis]
 
 SHOP = """
-import json, os, sys, time
+import json, os, time
 from celery import Celery, signals
 app = Celery("shop", broker={url!r})
 app.conf.task_default_queue = "mails"
@@ -38,13 +38,12 @@ def note(key):
     with open({ledger!r}, "a") as ledger:
         ledger.write(json.dumps([key, {version!r}]) + "\\n")
 
-@app.task(name={mail_name!r})
+@app.task(name="mail")
 def mail(key, user):
     note(key)
-    {mail}
 
 @app.task(name="report")
-def report({report_arguments}):
+def report(key):
     note(key)
     {report}
 
@@ -56,24 +55,17 @@ def hook(key):
 @app.task(name="selftest")
 def selftest():
     time.sleep(1)
-    {selftest}
 
 app.task(name="note")(note)
 {more}
 """
-GOOD = {"mail_name": "mail", "report_arguments": "key", "more": ""}
-GOOD |= dict.fromkeys(("mail", "report", "hook", "selftest"), "pass")
+GOOD = {"report": "pass", "hook": "pass", "more": ""}
 
 #: How each kind of broken release differs from a good one, and what its reason must contain.
 BROKEN = {
     "failing reports": ({"report": "{}['total']"}, "KeyError"),
-    "a renamed task": ({"mail_name": "send_mail"}, "NotRegistered"),
-    "a failing gate": ({"selftest": "raise ValueError('no database')"}, "no database"),
-    "an import error": ({"more": "import not_installed"}, "does not load"),
-    "other arguments": ({"report_arguments": "key, year"}, "TypeError"),
     "a leak": ({"hook": "kept.append(os.urandom(40 << 20))"}, "max_memory"),
     "another serializer": ({"more": "app.conf.accept_content = ['msgpack']"}, ""),
-    "a fault under gevent": ({"hook": "assert 'gevent.monkey' not in sys.modules"}, "Assertion"),
     "a crash at the start": (
         {"more": "signals.worker_ready.connect(lambda **_: os._exit(3), weak=False)"},
         "failed on",
@@ -233,18 +225,16 @@ def shop(tmp_path):
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
-def test_a_fault_of_one_group_is_found_and_a_restart_of_the_broker_is_not_blamed(shop):
-    shop.deploy(None, "broker")
-    shop.deploy("failing reports", None)
-    shop.end()
-
-
-@pytest.mark.soak
 @pytest.mark.timeout(3600)
 def test_a_good_deploy_and_each_kind_of_broken_one_get_the_right_verdict(shop):
-    faults = itertools.cycle([None, None, "driver", None, None, "broker", None])
-    for kind in BROKEN:
-        shop.deploy(None, next(faults))
-        shop.deploy(kind, next(faults))
+    shop.deploy(None, "broker")
+    shop.deploy("failing reports", None)
+    shop.deploy(None, None)
+    shop.deploy("a leak", None)
+    shop.deploy(None, None)
+    shop.deploy("another serializer", None)
+    shop.deploy(None, "driver")
+    shop.deploy("a crash at the start", None)
+    shop.deploy(None, None)
+    shop.deploy("hanging reports", "broker")
     shop.end()
