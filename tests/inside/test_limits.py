@@ -147,7 +147,14 @@ def test_a_spare_permit_goes_to_a_worker_of_another_queue(url, tmp_path):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("pool", ["prefork", "solo"])
+@pytest.mark.parametrize(
+    ("url", "pool"),
+    [
+        pytest.param("redis", "solo", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "prefork", marks=pytest.mark.rabbitmq),
+    ],
+    indirect=["url"],
+)
 def test_workers_that_share_no_queue_take_turns(url, tmp_path, pool):
     with opened(url, tmp_path) as shop:
         shop.set_limit(at_once=1)

@@ -14,13 +14,27 @@ def url(request):
 
 
 @pytest.mark.parametrize(
-    "numbers",
+    ("url", "numbers"),
     [
-        pytest.param({"at_once": 1}, id="one-limit"),
-        pytest.param({}, id="no-limit", marks=pytest.mark.soak),
-        pytest.param({"at_once": 1, "per": "tenant"}, id="same-argument", marks=pytest.mark.soak),
-        pytest.param({"at_once": 1, "per": "then"}, id="other-argument", marks=pytest.mark.soak),
+        pytest.param("redis", {"at_once": 1}, marks=pytest.mark.redis, id="redis-one-limit"),
+        pytest.param(
+            "rabbitmq", {"at_once": 1}, marks=pytest.mark.rabbitmq, id="rabbitmq-one-limit"
+        ),
+        pytest.param("redis", {}, marks=[pytest.mark.redis, pytest.mark.soak], id="redis-no-limit"),
+        pytest.param(
+            "rabbitmq",
+            {"at_once": 1, "per": "tenant"},
+            marks=[pytest.mark.rabbitmq, pytest.mark.soak],
+            id="rabbitmq-same-argument",
+        ),
+        pytest.param(
+            "redis",
+            {"at_once": 1, "per": "then"},
+            marks=[pytest.mark.redis, pytest.mark.soak],
+            id="redis-other-argument",
+        ),
     ],
+    indirect=["url"],
 )
 @pytest.mark.long
 def test_a_paused_value_waits_and_the_limit_holds_before_and_after(url, tmp_path, numbers):

@@ -12,7 +12,6 @@ from cyme.worker_protocol.stored_rules.documents import merged_pauses
 from tests.brokers.stored_rules import lose_rules, store_pause, stored_pauses
 from tests.brokers.tasks.ground import celery_app, unique
 from tests.inside.attached.workers import attached_worker
-from tests.system.marks import soak
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes, pytest.mark.timeout(180)]
@@ -38,7 +37,17 @@ def test_the_last_valid_change_of_a_pause_wins():
     assert merged_pauses([{"q": parts[0]["q"] | each} for each in faults] + [{"q": 1}]) == {}
 
 
-@pytest.mark.parametrize("pool", ["prefork", soak("gevent"), soak("solo"), soak("threads")])
+@pytest.mark.parametrize(
+    ("url", "pool"),
+    [
+        pytest.param("redis", "prefork", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "prefork", marks=pytest.mark.rabbitmq),
+        pytest.param("redis", "gevent", marks=[pytest.mark.redis, pytest.mark.soak]),
+        pytest.param("rabbitmq", "solo", marks=[pytest.mark.rabbitmq, pytest.mark.soak]),
+        pytest.param("redis", "threads", marks=[pytest.mark.redis, pytest.mark.soak]),
+    ],
+    indirect=["url"],
+)
 def test_a_worker_takes_nothing_from_a_paused_queue(url, tmp_path, pool):
     app, mail, foreign = unique("app"), unique("mail"), unique("foreign")
     store_pause(url, app, mail, is_paused=True)

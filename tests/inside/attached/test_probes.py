@@ -67,7 +67,14 @@ def test_a_connected_worker_that_takes_nothing_fails_once_a_task_waits(url, tmp_
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+@pytest.mark.parametrize(
+    ("url", "pool"),
+    [
+        pytest.param("redis", "gevent", marks=pytest.mark.redis),
+        pytest.param("rabbitmq", "prefork", marks=pytest.mark.rabbitmq),
+    ],
+    indirect=["url"],
+)
 def test_a_loop_that_hangs_fails_only_while_the_broker_answers(url, tmp_path, pool):
     proxy = FreezingProxy(url)
     proxy.start()

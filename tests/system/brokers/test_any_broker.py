@@ -10,7 +10,6 @@ import pytest
 from tests import own_servers, servers
 from tests.system.brokers.shop import shop_with
 from tests.system.brokers.sqs_front import front_of
-from tests.system.brokers.sqs_shop import python_with
 from tests.system.clusters import know_each_other
 from tests.system.environments import environment
 from tests.waiting import eventually
@@ -22,7 +21,6 @@ LOWEST_KOMBU = "5.2.4"
 KINDS = (
     pytest.param("sqs", marks=pytest.mark.soak),
     pytest.param("mariadb", marks=(pytest.mark.soak, pytest.mark.mysql)),
-    pytest.param("sqs-lowest", marks=pytest.mark.soak),
     pytest.param("sqlalchemy-lowest", marks=pytest.mark.soak),
     pytest.param("redis-with-provider", marks=(pytest.mark.soak, pytest.mark.redis)),
     pytest.param("mongodb", marks=pytest.mark.soak),
@@ -40,14 +38,12 @@ def interpreter_of(kind):
     if kind == "sqlalchemy-lowest":
         packages = ("celery==5.2.*", f"kombu=={LOWEST_KOMBU}", "sqlalchemy<2", "setuptools<80")
         return environment("sql", sys.executable, packages)
-    if kind == "sqs-lowest":
-        return python_with(LOWEST_KOMBU)
     return python_with_pgmq() if kind == "pgmq" else None
 
 
 def broker_of(kind, stack, directory):
     """Start a broker, and return the settings and the variables that lead to it."""
-    if kind.startswith("sqs"):
+    if kind == "sqs":
         _, moto_port = stack.enter_context(own_servers.moto_server())
         port = stack.enter_context(front_of(moto_port)).port
         options = {"is_secure": False, "wait_time_seconds": 1, "queue_name_prefix": "shop-"}

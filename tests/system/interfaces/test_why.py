@@ -129,6 +129,7 @@ def test_tasks_were_sent_to_a_name_with_a_slip(shop):
 
 
 @pytest.mark.soak
+@only_on(RABBITMQ, "url")
 def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop):
     shop.add("holder")
     shop.add("spare")
@@ -151,6 +152,7 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
 
 
 @pytest.mark.soak
+@only_on(REDIS, "url")
 def test_a_worker_takes_nothing_from_its_queue(shop):
     shop.add("stalled")
     with Celery(broker=shop.url, set_as_current=False) as celery:

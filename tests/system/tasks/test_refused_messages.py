@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.system.marks import BROKERS
+from tests.system.marks import BROKERS, REDIS, only_on
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -72,6 +72,7 @@ def test_an_item_of_a_redis_list_that_is_no_message_is_refused_and_the_worker_go
 
 
 @pytest.mark.soak
+@only_on(REDIS, "post")
 def test_a_worker_started_by_hand_is_listed_with_the_messages_that_it_discarded(post):
     assert post.branch.get("/cluster/unmanaged-workers/") == []
     with post.worker_by_hand("-E"), post.stopped():

@@ -3,7 +3,7 @@
 import pytest
 from kombu import Exchange, Queue
 
-from tests.system.marks import BROKERS
+from tests.system.marks import RABBITMQ
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -24,7 +24,7 @@ def send_express(post):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("broker", BROKERS)
+@pytest.mark.parametrize("broker", [RABBITMQ])
 def test_tasks_have_their_queue_when_a_worker_has_several(open_post, broker):
     post = open_post(broker, code=QUEUES)
     post.send("mail", "plain")

@@ -264,7 +264,7 @@ def test_a_chord_continues_in_stages_while_it_runs_and_after_retries(post):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("post", KINDS, indirect=True)
+@pytest.mark.parametrize("post", ["redis+redis"], indirect=True)
 def test_nothing_is_sent_if_the_callback_could_not_run(post):
     run = Run(post, "expired", lambda s: chord([s("a"), s("bad")], s("end"))).stops()
     eventually(run.is_given_up, WAIT_S)

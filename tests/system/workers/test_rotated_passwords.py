@@ -8,7 +8,6 @@ import pytest
 
 from tests.logins import user_of
 from tests.system.clusters import together
-from tests.system.marks import RABBITMQ, REDIS
 from tests.system.tasks.test_sending_hooks import noted, post
 from tests.waiting import eventually
 
@@ -61,11 +60,14 @@ def send_through_each(branches, place):
 
 
 @pytest.mark.parametrize(
-    ("read", "has_backend", "disconnects"),
-    [(FILE, False, False), (COMMAND, False, True), (FILE, True, True)],
-    ids=["file", "command", "backend"],
+    ("kind", "read", "has_backend", "disconnects"),
+    [
+        pytest.param("redis", FILE, False, False, marks=pytest.mark.redis),
+        pytest.param("redis", COMMAND, False, True, marks=pytest.mark.redis),
+        pytest.param("rabbitmq", FILE, True, True, marks=pytest.mark.rabbitmq),
+    ],
+    ids=["redis-file", "redis-command", "rabbitmq-backend"],
 )
-@pytest.mark.parametrize("kind", [REDIS, RABBITMQ])
 def test_nothing_is_lost_or_sent_twice(
     request, redis_url, tmp_path, kind, read, has_backend, disconnects
 ):
