@@ -59,6 +59,9 @@ class AnyInspections(Struct, frozen=True):
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         return self.access_to(broker).inspections.inspect(broker, nodes, timeout_s=timeout_s)
 
+    def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
+        return self.access_to(broker).inspections.delivered(broker, timeout_s=timeout_s)
+
     def allowance_s(self, broker: Broker) -> float:
         return self.access_to(broker).inspections.allowance_s(broker)
 

@@ -194,7 +194,7 @@ def start_duties(
     run(base.dormancy.add(namespaces, DORMANT_PERIOD_S))
     after_workers.run(service.telemetry)
     service.telemetry.copying.sleep_during(base.dormancy)
-    run(service.lost_tasks)
+    run(service.settling)
     _start_following_workers(base, service)
     _start_following_tasks(base, service)
     period_s = reachability.REACHABILITY_PERIOD_S

@@ -39,7 +39,7 @@ from cyme.worker_protocol.outbox import OUTBOX_KEY
 #: worker obeys it only for ``active``.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active_queues": {},
-    "registered": {"taskinfoitems": ["rate_limit", "send_events"]},
+    "registered": {"taskinfoitems": ["rate_limit", "send_events", "acks_late"]},
     "active": {"safe": True},
     "stats": {},
     "reserved": {"safe": True},
@@ -50,10 +50,11 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 #: It then sends no reply, and drops the commands that it has not read yet. So they are asked last.
 FRAGILE = frozenset({"stats", "reserved", "scheduled"})
 
-#: ``registered`` lists a task as ``name [rate_limit=10/m send_events=True]``.
+#: ``registered`` lists a task as ``name [rate_limit=10/m send_events=True acks_late=False]``.
 _REGISTERED = re.compile(
     r"(?P<name>.+?)"
-    r"(?: \[(?:rate_limit=(?P<limit>[^\]]+?))? ?(?:send_events=(?P<events>[^\]]*))?\])?\Z"
+    r"(?: \[(?:rate_limit=(?P<limit>[^\]]+?))? ?(?:send_events=(?P<events>[^\]]*?))?"
+    r" ?(?:acks_late=(?P<late>[^\]]*))?\])?\Z"
 )
 _FALSE = frozenset({"False", "0"})
 
@@ -267,6 +268,17 @@ def registered_tasks(reply: object) -> Mapping[str, str]:
 def _registered(lines: tuple[str, ...]) -> Mapping[str, str]:
     matches = map(_REGISTERED.match, lines)
     return {each["name"]: each["limit"] or "" for each in matches if each}
+
+
+def late_acknowledgements(reply: object) -> Mapping[str, bool]:
+    """Return whether each task in an answer to ``registered`` is acknowledged only at its end."""
+    return _late(tuple(map(str, reply)) if isinstance(reply, list) else ())
+
+
+@lru_cache(maxsize=32)
+def _late(lines: tuple[str, ...]) -> Mapping[str, bool]:
+    matches = map(_REGISTERED.match, lines)
+    return {each["name"]: each["late"] not in _FALSE for each in matches if each and each["late"]}
 
 
 def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:

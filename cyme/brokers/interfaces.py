@@ -193,6 +193,12 @@ class Inspections(Protocol):
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         """Ask workers what they are doing, and return the answers that arrive in time."""
 
+    def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
+        """Return the ids of the unacknowledged tasks that a broker keeps even for a dead worker.
+
+        The result is None if they are too many or cannot be read.
+        """
+
     def allowance_s(self, broker: Broker) -> float:
         """Return by how much the distance of a broker may lengthen the timeout of a call."""
 

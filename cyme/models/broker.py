@@ -55,6 +55,8 @@ class BrokerKind:
     stores_results: bool = False
     is_in_memory: bool = False  # so it evicts or refuses messages when that is full
     shows_deliveries: bool = False  # so a survey can find the messages that a plain worker drops
+    #: If it has this queue, Celery may keep the tasks with an ETA outside of their own queues.
+    delay_queue: str = ""
 
     def refusal(self, feature: str) -> NotSupported:
         """Return the error for a feature, named in the plural, that this kind cannot support."""
@@ -115,6 +117,7 @@ RABBITMQ = BrokerKind(
     has_leases=True,
     has_limits=True,
     has_costly_rates=True,
+    delay_queue="celery_delayed_0",
 )
 REDIS = BrokerKind(
     name="Redis",

@@ -79,6 +79,7 @@ class TaskEventKind(StrEnum):
     REJECTED = "rejected"
     LOST = "lost"
     REQUEUED = "requeued"
+    UNKNOWN = "unknown"  # it has ended, and no event has said how
 
     __hash__ = str.__hash__  # the default hash of an enumeration is slow
 
@@ -91,10 +92,11 @@ SUCCEEDED: Final = TaskEventKind.SUCCEEDED
 FAILED: Final = TaskEventKind.FAILED
 RETRIED: Final = TaskEventKind.RETRIED
 LOST: Final = TaskEventKind.LOST
+UNKNOWN: Final = TaskEventKind.UNKNOWN
 
-#: Events that the task's worker cannot send, because it has ended. A branch infers them; see
-#: ``lost_tasks``. Another worker may report ``requeued``, with the reason of the return.
-CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})
+#: Events that the task's worker does not send. A branch infers them (``cyme.features.settling``).
+#: Another worker may report ``requeued``, with the reason of the return.
+CONCLUDED: Final = frozenset({LOST, TaskEventKind.REQUEUED, UNKNOWN})
 
 #: An earlier try of a task: when it was received, started and ended, and its state then.
 Try = tuple[float, float, float, str]

@@ -73,7 +73,7 @@ class WaitingTask(Struct, frozen=True, kw_only=True):
 
 
 class TaskState(StrEnum):
-    """The states of a task. The names are Celery's, except ``LOST``.
+    """The states of a task. The names are Celery's, except ``LOST`` and ``UNKNOWN``.
 
     An unknown id is ``PENDING``.
     """
@@ -87,6 +87,7 @@ class TaskState(StrEnum):
     REVOKED = "REVOKED"
     REJECTED = "REJECTED"
     LOST = "LOST"
+    UNKNOWN = "UNKNOWN"  # it has ended, and no event has said how
 
     @property
     def is_final(self) -> bool:

@@ -188,6 +188,11 @@ class Collected:
         elif omits_rows and self.history.has_unlisted:
             self._note_loss(Reason.ROWS_DROPPED, now)
 
+    def revive(self, task: SeenTask) -> None:
+        """Take back the conclusion that a task is lost."""
+        self.ledger.revive(task, self.clock.wall())
+        self.history.note(task)
+
     def _enter_ignored(self, uuid: str, now: float) -> None:
         task = self.ledger.recents.find(uuid)
         if task is not None and task.is_ignored:

@@ -377,14 +377,6 @@ class Collecting(PeriodicTask):
         """Return the keys of the brokers that this branch listens to now."""
         return frozenset(key for key, _ in self._listeners)
 
-    def reads_files(self, key: str) -> bool:
-        """Return whether the events of a ledger come from the files of workers."""
-        return key in self._collected and not self._collected[key].broker.kind.carries_events
-
-    def lag_s(self, key: str) -> float:
-        """Return for how long the oldest unread event of a ledger has waited at this branch."""
-        return self._collected[key].lag_s if key in self._collected else 0.0
-
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
         if collected := self.sink_of(key):

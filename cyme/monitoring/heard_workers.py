@@ -45,6 +45,7 @@ class Break(NamedTuple):
     began_at: float
     seen_at: float
     back_at: float
+    active: int = 0  # the tasks that it ran before
 
 
 class WorkerRecord(Struct):
@@ -53,6 +54,7 @@ class WorkerRecord(Struct):
     Attributes:
         seen_at: The time of its last event, in seconds since 1970 UTC.
         began_at: When it last came online, or was first heard.
+        disconnected_at: When a survey last found that it has no connection.
         is_start_heard: Whether this branch has heard it come online.
         left_at: When it announced its shutdown; it may finish tasks after that.
         is_up: Whether it was online and not silent when ``WorkerRecords`` last listed it.
@@ -64,6 +66,8 @@ class WorkerRecord(Struct):
     node: str
     seen_at: float
     began_at: float
+    first_seen_at: float = -inf
+    disconnected_at: float = -inf
     is_start_heard: bool = False
     left_at: float | None = None
     breaks: tuple[Break, ...] = ()
@@ -125,7 +129,7 @@ class WorkerRecord(Struct):
         if not self.statement.identity:
             self.release = ""
             if self.left_at is None:
-                broken = Break(self.began_at, self.seen_at, now)
+                broken = Break(self.began_at, self.seen_at, now, self.active)
                 self.breaks = (*self.breaks, broken)[-PROCESSES_MAX:]
         self.began_at = now
 
@@ -184,7 +188,7 @@ class WorkerRecords:
         return worker
 
     def _add(self, event: TaskEvent | WorkerEvent, now: float) -> WorkerRecord:
-        worker = WorkerRecord(event.worker_id, event.node, now, now)
+        worker = WorkerRecord(event.worker_id, event.node, now, now, first_seen_at=now)
         if (earlier := self._latest.get(worker.node)) is not None:
             earlier.is_followed = True
         self._all[worker.id] = self._latest[worker.node] = worker

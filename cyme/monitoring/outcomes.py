@@ -17,12 +17,14 @@ from cyme.models.latest import Latest
 from cyme.models.task_events import (
     EXPIRED,
     REFUSALS,
+    UNKNOWN,
     WAITS,
     TaskEventKind,
     death_in,
     exception_class,
 )
 from cyme.monitoring.attempts.heard import HeardAttempt
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.baselines import UNDECIDED_MAX, Baseline, Tally
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.seen_task import SeenTask
@@ -55,12 +57,17 @@ PACE_S: Final = 0.1
 
 
 class Casualty(NamedTuple):
-    """A task whose process has ended by ``death``. That is empty if its whole worker has ended."""
+    """A task whose process has ended by ``death``. That is empty if its whole worker has ended.
+
+    Attributes:
+        may_have_ended: Whether it may have ended just before its worker.
+    """
 
     uuid: str
     worker: str
     at: float
     death: str = ""
+    may_have_ended: bool = False
 
 
 class NameOutcomes(Struct):
@@ -74,6 +81,7 @@ class NameOutcomes(Struct):
         last: The task that failed or was retried last, at ``failed_at``.
         revoked: The latest tasks that were revoked, the newest last.
         casualties: By id, those that have died or are lost, and have not run again since.
+        silent_ends: By id, those that a running worker has ended without an event.
         died: How many have died with their process, and ``cured`` how many a retry has cured.
     """
 
@@ -93,6 +101,7 @@ class NameOutcomes(Struct):
     last: SeenTask | None = None
     revoked: tuple[SeenTask, ...] = ()
     casualties: Latest[str, Casualty] = field(default_factory=lambda: Latest(CASUALTIES_MAX))
+    silent_ends: Latest[str, SeenTask] = field(default_factory=lambda: Latest(CASUALTIES_MAX))
     _paced: int = 0  # the arrivals until the latest sample of the pace
     _paced_at: float = 0.0
 
@@ -166,6 +175,7 @@ class Outcomes:
                 return
         if task.name:
             self._follow_casualty(task, now)
+            self._follow_silent_end(task)
             if task.attempts and _is_cured(task.attempts) and not _is_cured(task.attempts_before):
                 self._of(task.name).cured += 1
         if task.name and (count := self._counters.get(kind)):
@@ -201,16 +211,23 @@ class Outcomes:
 
     def _follow_casualty(self, task: SeenTask, now: float) -> None:
         death = death_in(task.exception) if task.kind is TaskEventKind.FAILED else ""
-        if death or task.kind is TaskEventKind.LOST:
+        if death or task.has_died:
             stats = self._of(task.name)
             casualties = stats.casualties
             if task.uuid not in casualties or casualties[task.uuid].death != death:
-                casualties[task.uuid] = Casualty(task.uuid, task.worker, now, death)
+                is_unknown = task.kind is UNKNOWN
+                casualties[task.uuid] = Casualty(task.uuid, task.worker, now, death, is_unknown)
                 stats.died += bool(death)
                 if not death:
                     self.lost_at[task.worker] = now
         elif (known := self.by_name.get(task.name)) and known.casualties:
             known.casualties.pop(task.uuid, None)
+
+    def _follow_silent_end(self, task: SeenTask) -> None:
+        if task.kind is UNKNOWN and task.exception == WhyUnknown.SILENT:
+            self._of(task.name).silent_ends[task.uuid] = task
+        elif (known := self.by_name.get(task.name)) and known.silent_ends:
+            known.silent_ends.pop(task.uuid, None)  # it has replaced itself, or the event was late
 
     def _received(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         self.began_at = self.began_at or now

@@ -9,7 +9,7 @@ from typing import Final
 
 import gevent
 
-from cyme.brokers.interfaces import Inspections, ProbeOf
+from cyme.brokers.interfaces import Inspections, ProbeOf, QueueStatus
 from cyme.brokers.keys import Access, NamespaceOf, broker_key
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.broker import BrokerStorage
@@ -242,7 +242,16 @@ class QueueMonitor(PeriodicTask):
             BrokerUnavailable: The broker cannot be reached, or hangs.
         """
         with self._poller_of(broker) as poller:
-            return poller.purge(queue, count_max=count_max, timeout_s=timeout_s)
+            count = poller.purge(queue, count_max=count_max, timeout_s=timeout_s)
+        self._ledger(broker_key(broker)).purged_at[queue] = self.clock.wall()
+        return count
+
+    def statuses(
+        self, broker: Broker, queues: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, QueueStatus]:
+        """Return what a broker says about some queues now, or raise ``BrokerUnavailable``."""
+        with self._poller_of(broker) as poller:
+            return poller.probe.poll(queues, timeout_s=timeout_s)
 
     def waiting(
         self, broker: Broker, queue: str, *, count: int, timeout_s: float

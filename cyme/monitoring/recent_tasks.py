@@ -140,6 +140,9 @@ class RecentTasks:
     def find(self, uuid: str) -> SeenTask | None:
         return self._open.get(uuid) or self._ended.get(uuid)
 
+    def open(self) -> list[SeenTask]:
+        return list(self._open.values())
+
     def held(self) -> list[SeenTask]:
         """Return the tasks that workers have, the most recently updated last."""
         return [task for task in self._open.values() if task.kind in _HELD]

@@ -4,6 +4,7 @@ Laws:
 
 * events may arrive in any order, more than once, or not at all. The record depends only on their
   set; ``cyme.monitoring.attempts`` has its rules;
+* ``UNKNOWN`` is no such event. It covers the record until the next one arrives;
 * a task keeps the events of its latest attempts, and only the times and counts of earlier ones.
 """
 
@@ -20,18 +21,20 @@ from msgspec import Struct, structs
 
 from cyme.models.task_events import (
     FAILED,
+    LOST,
     RECEIVED,
     RETRIED,
     SENT,
     STARTED,
     SUCCEEDED,
+    UNKNOWN,
     TaskEvent,
     TaskEventKind,
     Try,
 )
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.fields import Scope
-from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic
+from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic, moment_on_worker
 from cyme.monitoring.attempts.joining import attempts_of, decisive, with_step
 from cyme.monitoring.attempts.record import (
     NO_PAST,
@@ -44,7 +47,7 @@ from cyme.monitoring.attempts.record import (
     take_step,
     with_try,
 )
-from cyme.monitoring.attempts.states import OVER, STATES
+from cyme.monitoring.attempts.states import OVER, STATES, WhyUnknown
 from cyme.monitoring.vitals import FIELDS, FOR_LOOKUPS, TaskSighting, fields_of
 from cyme.values import replace
 
@@ -62,6 +65,9 @@ _RECORDED: Final = [name for name in FIELDS if name in TaskRecord.__struct_field
 _LISTED: Final = [name for name in _RECORDED if name not in FOR_LOOKUPS]
 _listed: Final = attrgetter(*_LISTED)
 _for_lookups: Final = attrgetter(*FOR_LOOKUPS)
+
+#: The last event of a task in each open state. A pending task that a worker had is another case.
+_LAST_KINDS: Final = {STATES[kind]: kind for kind in (SENT, RECEIVED, STARTED, RETRIED)}
 
 _ERRORS: Final = frozenset({FAILED, RETRIED})
 
@@ -96,6 +102,29 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
     is_joined: bool = False
     is_unlisted: bool = False
 
+    @classmethod
+    def of(cls, row: TaskSighting) -> SeenTask:
+        """Return an open task as the history has it. Its events are not known."""
+        kind = _LAST_KINDS[row.state]
+        if kind is SENT and row.worker:
+            kind = TaskEventKind.PARKED if row.received_at else TaskEventKind.REQUEUED
+        known = {name: it for name in _RECORDED if (it := getattr(row, name)) is not None}
+        task = cls(kind=kind, worker_id=row.worker, heard_at=row.at, **known)
+        task.has_eta = row.due_at is not None
+        task.due_at = row.due_at or row.sent_at
+        return task
+
+    @property
+    def has_died(self) -> bool:
+        """Whether it is lost with its worker, or may be."""
+        return self.kind is LOST or (self.kind is UNKNOWN and self.exception == WhyUnknown.DIED)
+
+    @property
+    def is_unreceived(self) -> bool:
+        """Whether it was sent, and no worker has reported it. It may have left its queue."""
+        is_gone = self.kind is UNKNOWN and self.exception == WhyUnknown.UNRECEIVED
+        return self.kind is SENT or is_gone
+
     @property
     def is_ignored(self) -> bool:
         """Whether it only seems to run, because it has raised ``Ignore``."""
@@ -117,6 +146,9 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
     def take(self, event: TaskEvent) -> bool:
         """Add an event, and return whether it is news. A repetition is none."""
         self.is_joined = False
+        if event.kind is UNKNOWN:
+            self._cover(event)
+            return True
         if event.traceback:
             event = structs.replace(event, traceback=_shared(event.traceback))
         if not self.events and not self.notices and take_step(self, event):
@@ -137,6 +169,8 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         return True
 
     def take_notices(self, *notices: Notice) -> None:
+        if self.kind is UNKNOWN and all(each.topic is not Topic.RESENT for each in notices):
+            return
         self._keep_events()
         known = sorted({*self.notices, *notices}, key=attrgetter("at", "node", "state"))
         states = {each.node: each for each in known if each.topic is Topic.STATE}  # the latest
@@ -153,6 +187,24 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         # Naming all that is known orders it before the next attempt, whatever the clocks say.
         known = {each.worker: each.first.at for each in self.attempts if at is not None}
         self.take_notices(*(Notice(Topic.RESENT, *each, at) for each in known.items()))
+
+    def conclusion(self, kind: TaskEventKind, reason: str, now: float) -> TaskEvent:
+        """Return the event that gives it a state which no worker has reported."""
+        after = moment_on_worker(self.attempts[-1].last) if self.attempts else self.at
+        return TaskEvent(kind, self.uuid, self.worker, now, exception=reason, after=after)
+
+    def revive(self) -> None:
+        """Take back the conclusion that it is lost."""
+        self.events = tuple(each for each in self.events if each.kind is not LOST)
+        self._derive()
+
+    def _cover(self, event: TaskEvent) -> None:
+        self._keep_events()
+        self.attempts_before = self.attempts
+        self.kind = UNKNOWN
+        self.at = self.ended_at = event.at
+        self.exception = event.exception
+        self.traceback = self.place = ""
 
     def handed_over(self) -> SeenTask:
         """Return a copy without what another branch derives, or counts for itself."""

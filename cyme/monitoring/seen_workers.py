@@ -70,7 +70,8 @@ def _holding(task: SeenTask) -> Holding:
 
 
 def _was_done(task: SeenTask) -> bool:
-    return task.ended_at is not None and exception_class(task.exception) not in REFUSALS
+    is_reported = task.ended_at is not None and task.kind is not TaskEventKind.UNKNOWN
+    return is_reported and exception_class(task.exception) not in REFUSALS
 
 
 def per_minute(began: Sequence[float], now: float) -> float:

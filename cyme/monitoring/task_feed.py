@@ -67,6 +67,7 @@ _WORDS: Final = {
     TaskEventKind.REJECTED: "was rejected",
     TaskEventKind.LOST: "was lost: its worker ended while it ran",
     TaskEventKind.REQUEUED: "is delivered again because its worker ended",
+    TaskEventKind.UNKNOWN: "has ended, and its outcome is unknown",
 }
 
 
@@ -148,11 +149,13 @@ class TaskFeed:
         subject = task.url or task.name or "a task"
         why = event.exception or event.returned
         because = f": {why}" if why else ""
+        is_unsure = event.kind is TaskEventKind.REQUEUED and event.exception
+        words = "may be delivered again" if is_unsure else _WORDS[event.kind]
         return Event(
             seq=self._seq,
             at=event.at,
             kind=f"task.{event.kind}",
-            reason=f"{subject} {_WORDS[event.kind]}{because}",
+            reason=f"{subject} {words}{because}",
             app=task.app or where.app,
             instance=where.instance,
             branch=where.branch or self._branch_id,

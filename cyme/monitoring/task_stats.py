@@ -99,6 +99,7 @@ class TaskLedger:
         waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
+        purged_at: When this branch last purged each queue.
         sends: When each worker first named each of those queues.
         own_events: The events that tasks have sent themselves, by node, task name and type.
     """
@@ -119,6 +120,7 @@ class TaskLedger:
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self.sends: Latest[Send, float] = Latest(SENDS_MAX)
         self.own_events: Latest[tuple[str, str, str], int] = Latest(OWN_EVENTS_MAX)
+        self.purged_at: Latest[str, float] = Latest(QUEUES_MAX)
         self.clocks = WorkerClocks(WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
@@ -129,7 +131,7 @@ class TaskLedger:
         self._labels: dict[str, dict[str, str]] = {}
         #: The queue of each worker that has only one. A plain worker reports no queue with a task.
         self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
-        self._gone_at: Latest[str, float] = Latest(WORKERS_MAX)
+        self._acks_late: Latest[str, Mapping[str, bool]] = Latest(WORKERS_MAX)
 
     # --- recording ------------------------------------------------------------------------------
 
@@ -172,11 +174,15 @@ class TaskLedger:
         followed = {each.id for each in records if each.is_followed}
         self.reconciliation.note_ended({node_of(it) for it in workers if it not in followed}, now)
         for each in records:
-            self._gone_at[each.id] = now
+            each.disconnected_at = now
 
     def note_queues(self, worker_id: str, queues: Sequence[str]) -> None:
         """Record the queues that a worker has just named in an answer."""
         self._only_queues[worker_id] = queues[0] if len(queues) == 1 else ""
+
+    def note_acknowledgements(self, worker_id: str, acks_late: Mapping[str, bool]) -> None:
+        """Record which tasks a worker acknowledges late, by its own answer."""
+        self._acks_late[worker_id] = acks_late
 
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
         """Record an event.
@@ -209,7 +215,7 @@ class TaskLedger:
                 self.clocks.note(event.node, event.at, now)
                 self._record_heard(task, event, now)
             elif event.kind in CONCLUDED and (worker := self._workers.find(task.active_on)):
-                worker.has_lost_task = True
+                self._record_concluded(task, worker)
             self._record_activity(task)
         return task
 
@@ -361,6 +367,19 @@ class TaskLedger:
             worker.has_consumed = is_refused or bool(task.received_at or task.started_at)
         return worker
 
+    def _record_concluded(self, task: SeenTask, worker: WorkerRecord) -> None:
+        if task.has_died or not task.exception:
+            worker.has_lost_task = True
+        elif worker.beats:  # its heartbeats have stopped counting the task
+            task.active_on = ""
+
+    def revive(self, task: SeenTask, now: float) -> None:
+        """Record that a task which seemed lost still runs."""
+        task.revive()
+        self.recents.adopt(task)
+        self.outcomes.take(task, TaskEventKind.LOST, now)
+        task.active_on = task.worker_id  # the heartbeats of its worker count it already
+
     def _record_activity(self, task: SeenTask) -> None:
         """Update the workers' counts of active tasks, until their next heartbeats report them."""
         active_on = task.worker_id if task.kind is STARTED and not task.is_ignored else ""
@@ -391,22 +410,27 @@ class TaskLedger:
             for kind, value in zip(("name", "queue", "exception"), labels, strict=True):
                 self._labels.setdefault(kind, {})[value] = value
 
-    def has_left(self, task: SeenTask, now: float) -> bool:
-        """Return whether the events prove that the worker that had a task has ended."""
-        worker = self._workers.find(task.worker_id)
-        if worker is None:
-            return False
-        if worker.is_replaced(now):
-            return True
-        has_gone = self._gone_at.get(worker.id, 0.0) > max(task.heard_at, worker.seen_at)
-        if not worker.is_silent(now) and (worker.heartbeat_at or not has_gone):
-            return False
-        if not worker.online:  # it went offline, but may still finish its running tasks
-            return task.kind is RECEIVED
-        # A solo worker is silent as long as it runs a task.
-        return has_gone or worker.heartbeat_at > task.heard_at
-
     # --- results --------------------------------------------------------------------------------
+
+    def worker(self, worker_id: str) -> WorkerRecord | None:
+        """Return a worker by its id. A node name finds the latest worker that has it."""
+        return self._workers.find(worker_id)
+
+    def acks_late(self, worker_id: str, name: str) -> bool | None:
+        """Return whether a task is acknowledged late; None if that is not known.
+
+        For a worker that has never answered, all others that have the task must agree.
+        """
+        if name in (own := self._acks_late.get(worker_id, {})):
+            return own[name]
+        answers = {each[name] for each in self._acks_late.values() if name in each}
+        return answers.pop() if len(answers) == 1 else None
+
+    def lost_tasks(self) -> list[SeenTask]:
+        """Return the recent tasks that count as lost."""
+        names = self.outcomes.by_name.values()
+        tasks = (self.recents.find(uuid) for each in names for uuid in each.casualties)
+        return [each for each in tasks if each is not None and each.kind is TaskEventKind.LOST]
 
     def totals(self, now: float) -> TaskTotals:
         """Return the task totals of the last ten minutes."""

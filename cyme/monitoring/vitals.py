@@ -187,7 +187,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
             it yet.
         queue: The queue that it was sent to; None if no event has reported it.
         state: Celery's name for its state (``PENDING``, ``RECEIVED``, ``STARTED``, ``SUCCESS``,
-            ``FAILURE``, ``RETRY``, ``REVOKED`` or ``REJECTED``), or ``LOST``.
+            ``FAILURE``, ``RETRY``, ``REVOKED`` or ``REJECTED``), or ``LOST`` or ``UNKNOWN``.
         at: The time of its latest event. All times are seconds since 1970 UTC.
         runtime_s: How long it ran, in seconds, once it has succeeded.
         exception: The exception of its failure or retry, truncated.

@@ -73,7 +73,7 @@ class Service:
         self.kept_copies = areas.task_area.kept_copies
         self.limits = areas.task_area.limits
         self.line_upkeep = areas.task_area.line_upkeep
-        self.lost_tasks = areas.task_area.lost_tasks
+        self.settling = areas.task_area.settling
         self.mirroring = areas.task_area.mirroring
         self.purges = areas.task_area.purges
         self.periodic_tasks = areas.task_area.periodic_tasks

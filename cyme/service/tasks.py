@@ -26,6 +26,8 @@ from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.corrections import Corrections
 from cyme.features.sending.use_cases import Tasks
+from cyme.features.settling.duty import Settling
+from cyme.features.settling.facts import SettlingFacts
 from cyme.features.waiting.use_cases import QueueTasks
 from cyme.features.watching.pauses import QueuePauses
 from cyme.features.watching.stored_pauses import StoredPauses
@@ -34,7 +36,6 @@ from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.listing import WorkflowLists
 from cyme.features.workflows.use_cases import Workflows
 from cyme.monitoring.local_workers import LocalWorkers
-from cyme.monitoring.lost_task_finder import LostTasks
 from cyme.service.controller import ControllerArea
 from cyme.service.core import Core
 from cyme.service.parts import Parts
@@ -158,21 +159,24 @@ class TaskArea:
         self.beat_schedules = BeatSchedules(
             context, applications, self.schedules, gateway, parts.machine
         )
-        self.lost_tasks = LostTasks(
-            collecting=core.telemetry.collecting,
-            records=parts.records,
-            members=parts.members,
-            peers=parts.peers,
-            clock=parts.clock,
-            workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
-            late_tasks=self.tasks.late,
-            find=core.telemetry.known.find,
+        self.local_workers = LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes)
+        settling_facts = SettlingFacts(
+            context,
+            telemetry,
+            workers,
+            self.local_workers,
+            self.limits,
+            reporting.queue_monitor,
+            parts.inspections,
+            self.tasks.late,
+            cancelled,
         )
+        self.settling = Settling(settling_facts, telemetry, reports, parts.peers, parts.clock)
 
     def remote_targets(self) -> list[object]:
         return [
-            self.lost_tasks,
-            self.lost_tasks.workers,
+            self.settling,
+            self.local_workers,
             self.schedules,
             self.application_runs,
             self.beat_schedules,

@@ -80,7 +80,7 @@ def test_only_a_success_or_a_later_event_is_news_for_another_branch(house):
     events = [("started", "quiet", 0), ("started", "later", 5), ("succeeded", "done", 0)]
     house.listeners.deliver(BROKER, *(task_event(*each) for each in events))
     since = dict.fromkeys(("quiet", "later", "done"), WALL_S + 1)
-    news = house.service.lost_tasks.tasks_with_news_here(since, timeout_s=5)
+    news = house.service.settling.tasks_with_news_here(since, timeout_s=5)
     assert sorted(news) == ["done", "later"]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from cyme.brokers.interfaces import QueueStatus
 from cyme.errors import Conflict, CymeError
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.broker import BrokerStorage
@@ -155,6 +156,13 @@ class FakeWatching:
         return QueueVitals(app=app, name=queue, broker=broker.masked_url, depth=depth)
 
     look = ask
+
+    def statuses(
+        self, broker: Broker, queues: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, QueueStatus]:
+        if self.failure is not None:
+            raise self.failure
+        return {name: QueueStatus(depth=self.depths.get(name, 0)) for name in queues}
 
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
         if self.failure is not None:

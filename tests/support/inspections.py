@@ -32,6 +32,7 @@ class FakeInspections:
         stacks: The calls of tasks that run in greenlets, by id.
         signs: The signs at the broker.
         server: The server that a new connection leads to.
+        deliveries: The unacknowledged tasks that the broker keeps; None if it cannot be read.
         asked: The nodes of each inspection, in order.
     """
 
@@ -46,6 +47,7 @@ class FakeInspections:
         self.stacks: dict[str, Sequence[StackFrame]] = {}
         self.signs: set[str] = set()
         self.server = ""
+        self.deliveries: frozenset[str] | None = frozenset()
         self.asked: list[tuple[str, ...]] = []
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
@@ -56,6 +58,9 @@ class FakeInspections:
             workers={node: self.answers[node] for node in nodes if node in self.answers},
             server=self.server,
         )
+
+    def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
+        return self.deliveries
 
     def allowance_s(self, broker: Broker) -> float:
         return 0.0

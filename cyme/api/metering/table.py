@@ -195,9 +195,10 @@ _TASKS: Final = (
     ),
     _counter(
         "cyme_tasks_requeued_total",
-        "Tasks requeued because their worker ended before it acknowledged them",
+        "Tasks that left their worker before it acknowledged them",
         *_TASK,
     ),
+    _counter("cyme_tasks_unknown_total", "Tasks that ended with an unknown outcome", *_TASK),
     _histogram(
         "celery_task_runtime", "The runtime of successful tasks, in seconds", "name", "queue_name"
     ),

@@ -46,7 +46,7 @@ from cyme.brokers.control.settings import SETTINGS_QUESTIONS, settings_of
 from cyme.brokers.control.signs import swapped
 from cyme.brokers.control.stored_results import stored_results
 from cyme.brokers.control.strays import strays
-from cyme.brokers.control.unacknowledged import unacknowledged
+from cyme.brokers.control.unacknowledged import delivered_ids, unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
 from cyme.models.inspection import (
     Failure,
@@ -101,6 +101,19 @@ class CeleryInspections:
         workers = _answers(usable_replies(asked))
         is_loading = asked[0].is_unsent
         return replace(inspection or Inspection(), workers=workers, is_loading=is_loading)
+
+    def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
+        if broker.kind.is_relayed:
+            return None
+        if not broker.kind.has_sessions:  # RabbitMQ takes them back when a connection ends
+            return frozenset()
+        with (
+            suppress(CymeError),
+            temporary_connection(broker, self._name) as connection,
+            answering(broker, timeout_s),
+        ):
+            return delivered_ids(connection)
+        return None
 
     def allowance_s(self, broker: Broker) -> float:
         return latency_of(broker).allowance_s

@@ -21,6 +21,7 @@ from cyme.brokers.answers import (
     fanout_queue_names,
     held_tasks,
     lasting_queue_names,
+    late_acknowledgements,
     missing_additions,
     own_count,
     paused_queue_names,
@@ -353,6 +354,7 @@ def _profile(
         own_count=own_count(stats, registered),
         paused_queues=paused_queue_names(queues),
         published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
+        acks_late=late_acknowledgements(registered),
     )
 
 

@@ -2,14 +2,14 @@
 
 Kombu writes them into a hash, and the moments of their delivery into a sorted set. The tasks of a
 killed worker stay there until ``visibility_timeout`` is over, unless a session lists them. Their
-moments are in the future then, and this module leaves them out. Reading changes nothing.
+moments are in the future then, and ``unacknowledged`` leaves them out. Reading changes nothing.
 """
 
 from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 import redis
@@ -22,6 +22,13 @@ from cyme.worker_protocol.sessions.returns import return_of
 _TASKS_MAX: Final = 100
 _BYTES_MAX: Final = 64 * 1024
 
+#: The limits on the number and on the total size of the messages whose ids are read.
+_IDS_MAX: Final = 2_000
+_ALL_BYTES_MAX: Final = 8 * 1024 * 1024
+
+#: Kombu's tags of messages, each with the moment of its delivery.
+_Tags = Sequence[tuple[bytes, float]]
+
 
 def unacknowledged(connection: Connection) -> tuple[DeliveredTask, ...]:
     """Return tasks that workers have taken and not acknowledged, if the broker is Redis."""
@@ -33,24 +40,46 @@ def unacknowledged(connection: Connection) -> tuple[DeliveredTask, ...]:
         return ()
 
 
+def delivered_ids(connection: Connection) -> frozenset[str] | None:
+    """Return the ids of all tasks that Redis keeps for workers; None unless all can be read."""
+    client, kept, index = _store_of(connection)
+    try:
+        delivered = client.zrange(index, 0, _IDS_MAX, withscores=True)
+        if len(delivered) > _IDS_MAX or sum(_sizes(client, kept, delivered)) > _ALL_BYTES_MAX:
+            return None
+        return frozenset(each.uuid for each in _fetched(client, kept, delivered))
+    except redis.ResponseError:
+        return None
+
+
 def _read(connection: Connection) -> tuple[DeliveredTask, ...]:
+    client, kept, index = _store_of(connection)
+    delivered = client.zrangebyscore(index, "-inf", time.time(), 0, _TASKS_MAX, withscores=True)
+    sizes = _sizes(client, kept, delivered)
+    small = [each for each, size in zip(delivered, sizes, strict=True) if 0 < size <= _BYTES_MAX]
+    return tuple(_fetched(client, kept, small))
+
+
+def _store_of(connection: Connection) -> tuple[Any, str, str]:
+    """Return a client, and the keys of the hash and of the sorted set."""
     channel = connection.default_channel
     prefix = getattr(channel, "global_keyprefix", "")
-    kept = f"{prefix}{channel.unacked_key}"
-    index = f"{prefix}{channel.unacked_index_key}"
-    client: Any = redis.Redis(connection_pool=channel.pool)
-    delivered = client.zrangebyscore(index, "-inf", time.time(), 0, _TASKS_MAX, withscores=True)
+    client = redis.Redis(connection_pool=channel.pool)
+    return client, f"{prefix}{channel.unacked_key}", f"{prefix}{channel.unacked_index_key}"
+
+
+def _sizes(client: Any, kept: str, delivered: _Tags) -> list[int]:
     with client.pipeline(transaction=False) as asking:
         for tag, _ in delivered:
             asking.hstrlen(kept, tag)
-        sizes = asking.execute()
-        small = [
-            each for each, size in zip(delivered, sizes, strict=True) if 0 < size <= _BYTES_MAX
-        ]
-        for tag, _ in small:
+        return list(asking.execute())
+
+
+def _fetched(client: Any, kept: str, delivered: _Tags) -> Iterator[DeliveredTask]:
+    with client.pipeline(transaction=False) as asking:
+        for tag, _ in delivered:
             asking.hget(kept, tag)
-        messages = asking.execute()
-    return tuple(_tasks((at for _, at in small), messages))
+        return _tasks((at for _, at in delivered), asking.execute())
 
 
 def _tasks(moments: Iterator[float], messages: list[object]) -> Iterator[DeliveredTask]:

@@ -23,7 +23,7 @@ UNREADABLE = TaskOutcome(
 UNREADABLE_PAYLOAD = b"null"
 
 #: The states that a backend may store. The others come only from task events.
-_STATES = frozenset(TaskState) - {TaskState.REJECTED, TaskState.LOST}
+_STATES = frozenset(TaskState) - {TaskState.REJECTED, TaskState.LOST, TaskState.UNKNOWN}
 _WITH_EXCEPTION = frozenset({TaskState.FAILURE, TaskState.RETRY, TaskState.REVOKED})
 _SURROGATE = b"\\ud"
 

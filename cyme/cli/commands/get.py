@@ -41,7 +41,7 @@ _STATES = (
     "unresponsive",
     "alive", "failed", "leaving", "left", "suspect",
     "CURED", "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "SCHEDULED",
-    "STARTED", "SUCCESS",
+    "STARTED", "SUCCESS", "UNKNOWN",
 )  # fmt: skip
 
 #: Kinds for which a name selects a subject, so one name may match several rows.

@@ -121,8 +121,8 @@ class TaskCancelling(UseCases):
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
-            # A rejected task may be back in its queue.
-            may_wait = seen.state in {*UNDER_WAY, TaskState.REJECTED}
+            # A rejected task may be back in its queue, and so may one that has replaced itself.
+            may_wait = seen.state in {*UNDER_WAY, TaskState.REJECTED, TaskState.UNKNOWN}
             if not (may_wait or self._will_run_again(seen)):
                 raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:

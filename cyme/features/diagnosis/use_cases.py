@@ -24,7 +24,6 @@ from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.facts.subjects import SubjectFinder
 from cyme.features.diagnosis.led_brokers import AT_A_TIME, DIAGNOSIS_TIMEOUT_S, LedBrokers
 from cyme.features.diagnosis.rules.cluster import with_cluster
-from cyme.features.diagnosis.rules.diagnose import over
 from cyme.features.diagnosis.rules.findings import (
     Cause,
     Diagnosis,
@@ -34,6 +33,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.features.diagnosis.rules.scope import Scope
+from cyme.features.diagnosis.rules.task_states import over, unlocated
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
@@ -243,9 +243,10 @@ class Diagnoses(UseCases):
                 return replace(_only(diagnosis, lambda each: uuid in each.tasks), state=state)
             if state := self._on_earlier_worker(seen):
                 return Diagnosis(state=state)
-        return self._ask(
+        diagnosis = self._ask(
             self._subjects.wherever(queues, app), self._deadlines.left_s(deadline), task=uuid
         )
+        return replace(diagnosis, state=diagnosis.state or unlocated(seen, self._clock.wall()))
 
     def _on_earlier_worker(self, task: TaskSighting) -> str:
         """Return a sentence if a task runs on a worker that a restart has replaced; else empty."""

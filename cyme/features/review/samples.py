@@ -12,10 +12,8 @@ from typing import Any, Final
 from cyme.features.review.rules.inputs import Retried, Run
 from cyme.features.review.rules.mixed_queues import LONG_S
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.models.task_events import TaskEventKind
 from cyme.models.tasks import TaskState
 from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.listing.filters import CURED, TaskFilter
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.seen_task import SeenTask
@@ -109,9 +107,9 @@ def run_of(task: SeenTask | TaskSighting) -> Run | None:
         worker=task.worker,
         received_at=task.received_at,
         ready_at=ready_at,
-        # Nothing shows how long a lost task has run.
-        started_at=None if task.state == STATES[TaskEventKind.LOST] else task.started_at,
-        ended_at=task.ended_at,
+        # Nothing shows how long a task has run whose end was not reported.
+        started_at=None if task.state in {TaskState.LOST, TaskState.UNKNOWN} else task.started_at,
+        ended_at=None if task.state == TaskState.UNKNOWN else task.ended_at,
         queue=task.queue or "",
         is_first=not (task.retries or task.parent or has_eta),
         call=f"{task.args or ''}{task.kwargs or ''}",

@@ -171,7 +171,9 @@ class Tasks(UseCases):
         if stored.state.is_final:
             runs_again = seen.resent_at is not None and not state.is_final
             return TaskOutcome(state=state) if runs_again else stored
-        if state is TaskState.PENDING or stored.state not in (TaskState.PENDING, TaskState.STARTED):
+        # A task with an unknown outcome may have replaced itself, and then still gets its result.
+        says_nothing = state in {TaskState.PENDING, TaskState.UNKNOWN}
+        if says_nothing or stored.state not in (TaskState.PENDING, TaskState.STARTED):
             return stored
         if state is TaskState.LOST:
             return TaskOutcome(state=state, note=WHY_LOST)
@@ -244,8 +246,8 @@ class Tasks(UseCases):
             task_id, source=source, wait_s=min(wait_s, timeout_s), timeout_s=timeout_s
         )
 
-    def late(self, app: str, names: frozenset[str]) -> Collection[str]:
-        """Return which tasks of an app are acknowledged late, as far as is known."""
+    def late(self, app: str, names: frozenset[str]) -> Collection[str] | None:
+        """Return which tasks of an app are acknowledged late; None if that cannot be found out."""
         record = self._records.app(app)
         if record is None or self._applications.source_of(record) is None:
             return ()
@@ -255,7 +257,7 @@ class Tasks(UseCases):
             )
         except CymeError as exc:
             logger.info("cannot find out whether tasks of %s are acknowledged late: %s", app, exc)
-            return ()
+            return None
 
     @remote(writes=False)
     def late_tasks_here(self, app: App, names: tuple[str, ...]) -> tuple[str, ...]:

@@ -25,7 +25,7 @@ from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing, gaps
 from cyme.features.workflows.rules.drawing import Row, period_of, rows_of
 from cyme.features.workflows.rules.relatives import Relatives, relatives_of
-from cyme.features.workflows.rules.shape import Progress, Shape, progress_of, shape_of
+from cyme.features.workflows.rules.shape import UNKNOWN, Progress, Shape, progress_of, shape_of
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
@@ -101,7 +101,7 @@ class Workflows(UseCases):
         is_unknown = gaps.may_have_ended(progress.state, tasks, drops)
         return Workflow(
             uuid=uuid,
-            state=gaps.UNKNOWN if is_unknown else progress.state,
+            state=UNKNOWN if is_unknown else progress.state,
             began_at=began_at,
             ended_at=ended_at,
             progress=progress,

@@ -131,10 +131,11 @@ class HeardAttempt(Struct, gc=False):
         ended_at = None if last is self.start else last.at
         exception = last.exception
         if kind is TaskEventKind.REQUEUED:
-            kind = TaskEventKind.LOST
+            # A return has a reason of its own only if the attempt may also have finished.
+            kind = TaskEventKind.UNKNOWN if exception else TaskEventKind.LOST
             ended_at = None
-            exception = last.returned or WHY_LOST
-            cause = Cause.REDELIVERY
+            cause = cause if exception else Cause.REDELIVERY
+            exception = exception or last.returned or WHY_LOST
         elif last is self.start and cause is Cause.RETRY:
             kind = RETRIED
         return Attempt(

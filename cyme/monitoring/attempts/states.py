@@ -8,7 +8,7 @@ unless another attempt at the same message overrules it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import Enum, auto
+from enum import Enum, StrEnum, auto
 from typing import Final, NamedTuple
 
 from cyme.models.task_events import TaskEventKind as Kind
@@ -25,11 +25,24 @@ class Part(Enum):
     FATE = auto()  # its worker has ended, so another party reports it
 
 
+class WhyUnknown(StrEnum):
+    """Why no event has said how a task ended. A task has that in the place of an exception."""
+
+    UNHEARD = "it has ended while its events did not reach Cyme"
+    SILENT = "its worker has ended it without an event"
+    IGNORED = "it has raised Ignore"
+    FOLLOWED = "a later step of its workflow has run, but its own end was not reported"
+    DIED = "its worker has died, either while it ran or just after its end"
+    UNRECEIVED = "it has left its queue, and no worker has reported it"
+    CANCELLED = "it was cancelled, and no worker has reported its end"
+    PURGED = "its queue was purged, and no worker has reported it since"
+
+
 class Row(NamedTuple):
     """The meaning of one kind of event.
 
     Attributes:
-        state: Celery's name, except ``LOST``, which Celery lacks.
+        state: Celery's name, except ``LOST`` and ``UNKNOWN``, which Celery lacks.
         is_over: Whether the task has ended with it.
         overrules: The states that it sets aside on another worker, whatever their times say.
             Clocks may differ, and such an attempt has probably come first.
@@ -57,6 +70,7 @@ TABLE: Final[Mapping[Kind, Row]] = {
     Kind.REJECTED: Row("REJECTED", Part.RETURN, is_over=True),
     Kind.LOST: Row("LOST", Part.FATE, is_over=True),
     Kind.REQUEUED: Row("PENDING", Part.FATE),
+    Kind.UNKNOWN: Row("UNKNOWN", Part.FATE, is_over=True),
 }
 
 #: The state of a task after each kind of event.

@@ -26,7 +26,11 @@ KEEPING_S: Final = 60.0
 
 _RUNNING: Final = "STARTED"
 _LOST: Final = "LOST"
+_UNKNOWN: Final = "UNKNOWN"
 _RETRY: Final = "RETRY"
+
+#: No worker has reported the end of an attempt in these states.
+_UNREPORTED: Final = frozenset({_RUNNING, _LOST, _UNKNOWN})
 
 #: A message that its worker refuses has one of these states, and no start.
 _FAILED: Final = frozenset({"FAILURE", "REJECTED", _LOST})
@@ -64,7 +68,7 @@ def attempts_in(task: TaskSighting) -> Iterator[Attempt]:
         has_ended = task.state in _ENDED
         yield Attempt(
             uuid=task.uuid,
-            state=task.state if has_ended else _RUNNING,
+            state=task.state if has_ended or task.state == _UNKNOWN else _RUNNING,
             started_at=task.started_at,
             ended_at=task.at if has_ended else None,
             app=task.app,
@@ -101,8 +105,10 @@ def _are_halves(begun: Attempt, ended: Attempt) -> bool:
 
 
 def _joined(known: Attempt, part: Attempt) -> Attempt:
-    if known.state in {_RUNNING, _LOST} and part.state not in {_RUNNING, _LOST}:
+    if known.state in _UNREPORTED and part.state not in _UNREPORTED:
         known = replace(known, state=part.state, ended_at=None, exception=None)
+    elif known.state == _LOST and part.state == _UNKNOWN:  # its worker was only cut off
+        known = part
     elif known.state == _RUNNING:
         known = replace(known, state=part.state)
     return Attempt(**{name: getattr(known, name) or getattr(part, name) for name in _FIELDS})

@@ -73,8 +73,11 @@ def lacks_beginning(task: TaskSighting | SeenTask) -> bool:
 def is_outdated(task: TaskSighting, other: TaskSighting) -> bool:
     """Return whether a record shows an attempt before the retry that has ended in another record.
 
-    That happens if a worker is heard so late that the task has left the memory of the branch.
+    That happens if a worker is heard so late that the task has left the memory of the branch. An
+    unknown outcome gives way to any reported one of the same call.
     """
+    if task.state == TaskState.UNKNOWN and other.state in _FINISHED:
+        return other.at >= (task.received_at or task.started_at or task.sent_at or task.at)
     if task.state not in _UNFINISHED or other.state not in _FINISHED or not other.retries:
         return False
     began_at = task.received_at or task.started_at or other.at

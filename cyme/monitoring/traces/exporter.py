@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.task_events import TaskEvent
+from cyme.models.task_events import UNKNOWN, TaskEvent
 from cyme.monitoring.deliveries.http_sender import OTLP_RETRIED, HttpSender
 from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.monitoring.seen_task import SeenTask
@@ -53,7 +53,8 @@ class TraceExporter(PeriodicTask):
 
     def note(self, task: SeenTask, event: TaskEvent) -> None:
         """Export a task soon if this event ends it; never waits."""
-        if task.is_over and event.kind is task.kind:
+        # The end of a task with an unknown outcome has no time.
+        if task.is_over and event.kind is task.kind and event.kind is not UNKNOWN:
             self._waiting.append(replace(self._sighting(task), traceback=event.traceback or None))
 
     def export(self) -> None:

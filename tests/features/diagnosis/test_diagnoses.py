@@ -130,7 +130,7 @@ def test_a_task_is_found_at_its_worker_though_no_event_reported_it(town):
 def test_a_task_that_nobody_has_may_wait_in_any_stuck_queue(town):
     runs(town)
     found = town["b1"].service.diagnoses.why(str(uuid4()))
-    assert "No worker has received it" in found.state
+    assert "Cyme has no record of it" in found.state
 
 
 def test_what_nobody_knows_is_reported_to_be_unknown(town):

@@ -11,7 +11,15 @@ from tests.rules.diagnosis.builders import active, facts, unrun, watched, worker
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.system.incidents import INCIDENTS
 
-ONLY_SHOWING = ("describe-", "stack", "logs", "failed-tasks", "lost-tasks", "test-alerts")
+ONLY_SHOWING = (
+    "describe-",
+    "stack",
+    "logs",
+    "failed-tasks",
+    "lost-tasks",
+    "unknown-tasks",
+    "test-alerts",
+)
 NO_FILES = "OSError(24, 'Too many open files')"
 WATCHED = frozenset({"shop"})
 

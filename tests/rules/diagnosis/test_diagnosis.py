@@ -4,7 +4,7 @@ import pytest
 
 from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, together
+from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, together
 from cyme.features.diagnosis.rules.inputs import (
     QueueFacts,
     QueueProgress,
@@ -497,7 +497,7 @@ ONE_TASK = {
     ),
     "waits in its queue": (
         down(InstanceState.STOPPED),
-        "No worker has received it: it waits in its queue, or was sent elsewhere.",
+        "",
         Cause.INSTANCE_NOT_RUNNING,
     ),
 }
@@ -516,7 +516,8 @@ def test_the_answer_is_one_sentence():
     assert (stuck.stuck, stuck.summary) == (True, stuck.findings[0].reason)
     well = diagnose(facts(worker(), depth=0))
     assert (well.stuck, well.summary) == (False, "orders is empty.")
-    assert Diagnosis().summary == "Nothing is stuck."
+    assert Diagnosis(basis=Basis(queues=1)).summary == "Nothing is stuck."
+    assert "stuck" not in Diagnosis().summary + Diagnosis(notes=("a",)).verdict(has_muted=False)
     assert Diagnosis(depth=2, reserved=6).summary.endswith("2 in queues, 6 reserved by workers.")
     assert "cannot tell" in together([well, Diagnosis(is_whole=False)]).summary
 

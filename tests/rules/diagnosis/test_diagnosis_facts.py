@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.features.diagnosis.rules.consuming import slips
-from cyme.features.diagnosis.rules.diagnose import over
 from cyme.features.diagnosis.rules.seen import losses_in, stranded, timeouts_in, troubled
+from cyme.features.diagnosis.rules.task_states import over, unlocated
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -205,3 +205,20 @@ def test_words():
 def test_a_beginning_suggests_what_begins_so(wrong, meant):
     hint = f" Did you mean {meant!r}?" if meant else ""
     assert did_you_mean(wrong, ["apps", "instances"]) == hint
+
+
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({"state": "PENDING"}, "No worker has reported it."),
+        ({"state": "PENDING", "worker": "w1@a"}, "It has returned from w1@a to the broker"),
+        ({"state": "PENDING", "worker": "w1@a", "exception": "?"}, "It has ended, or the broker"),
+        ({"state": "RETRY", "worker": "w1@a"}, "It asked for a retry on w1@a 9 s ago"),
+        ({"state": "STARTED", "worker": "w1@a"}, "w1@a started it 9 s ago. Cyme cannot tell"),
+        ({"state": "UNKNOWN", "exception": "it is so"}, "its outcome is unknown: it is so. Check"),
+        (None, "Cyme has no record of it."),
+    ],
+)
+def test_the_record_of_a_task_that_no_worker_lists_says_only_what_is_known(fields, words):
+    task = fields and TaskSighting(uuid="t", at=1.0, **fields)
+    assert words in ((task and over(task, 10.0)) or unlocated(task, 10.0))

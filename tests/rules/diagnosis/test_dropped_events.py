@@ -44,7 +44,6 @@ def test_a_finding_from_before_the_drop_closes_only_after_it():
 def test_dropped_rows_are_only_a_note():
     known = facts(worker(), depth=0, dropped=(Span(NOW - 9, NOW, Reason.ROWS_DROPPED),))
     assert "but Cyme dropped rows" in diagnose(known).verdict(has_muted=False)
-    assert "dropped its record" in diagnose(replace(known, task="unseen")).state
 
 
 def test_a_chord_is_not_stuck_if_its_callback_may_have_run_unseen():

@@ -9,6 +9,7 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
 from cyme.features.diagnosis.rules.inputs import LeftTask
 from cyme.models.alerts import AlertKind
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.outcomes import CASUALTIES_MAX, RETURN_S
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
@@ -88,6 +89,28 @@ def test_a_loss_is_a_finding_once_the_task_has_had_time_to_return():
     assert alert_of(found).kind is AlertKind.TASKS_NOT_RUN
     assert broker.mail.died == 0
     assert broker.ledger.outcomes.lost_since(0.0) == ["w1@b1"]
+
+
+def test_a_task_that_may_have_ended_before_its_worker_gets_no_advice_to_send_it():
+    broker = Broker().run("." * 20)
+    ended(broker, "unknown", exception=WhyUnknown.DIED)
+    [found] = broker.run(".", after_s=RETURN_S).findings(workers=CRASHED)
+    assert (found.reason, found.is_certain) == ("1 task of mail may be lost with w1.", False)
+    assert found.command == "cyme get tasks --state UNKNOWN --name mail"
+    assert "must send" not in found.advice
+
+
+@pytest.mark.parametrize("why", [WhyUnknown.UNHEARD, WhyUnknown.IGNORED, WhyUnknown.SILENT])
+def test_many_silent_ends_of_one_name_are_a_finding_without_an_alert(why):
+    broker = Broker()
+    for _ in range(5):
+        assert not broker.findings()
+        ended(broker.run("."), "unknown", exception=why)
+    found = [(each.reason, alert_of(each)) for each in broker.run(".").findings()]
+    reason = "Cyme cannot tell how tasks of mail end: 5 tasks ended without an event."
+    assert found == ([(reason, None)] if why is WhyUnknown.SILENT else [])
+    broker.now += LATELY_S
+    assert not broker.findings()
 
 
 def test_a_loss_by_an_ordered_restart_is_no_finding_unless_the_app_is_only_watched():

@@ -63,29 +63,6 @@ def test_queues_that_the_broker_does_not_tell_apart_have_one_finding():
     assert nothing is None
 
 
-@pytest.fixture
-def ignoring():
-    watch = Watch().start("c@a").wait(30)
-    for number in range(6):
-        started = TaskEvent(TaskEventKind.STARTED, f"t{number}", "c@a", watch.now, name="pay")
-        watch.ledger.take(started, watch.now)
-    return watch.wait(15)
-
-
-def test_tasks_that_no_longer_report_an_outcome_are_a_finding(ignoring):
-    (found,) = ignoring.why(longest_s={"pay": 1.0}).findings
-    assert (found.cause, len(found.tasks)) == (Cause.NO_PROGRESS, 6)
-
-
-def test_tasks_that_never_had_an_outcome_may_raise_ignore(ignoring):
-    assert cannot_tell(ignoring.why())
-
-
-def test_tasks_without_an_outcome_do_not_count_while_others_end(ignoring):
-    ended = {"orders": QueueProgress(ended_at=ignoring.now)}
-    assert is_well(ignoring.why(longest_s={"pay": 1.0}, progress=ended))
-
-
 def sending(kinds, polled=((100.0, 0),), *, announces=True):
     """Return the diagnosis after a task every five seconds; ``x`` is one that a worker drops."""
     watch = Watch().start("c@a").wait(60)

@@ -320,9 +320,8 @@ def test_the_task_of_a_worker_that_has_shut_down_is_accounted_for():
         assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, False)
 
 
-@pytest.mark.parametrize("successor", ["c@a", "c@c"])
-def test_the_task_of_a_killed_worker_is_stranded_or_noted(successor):
-    watch = with_task().end("c@a", is_killed=True).start(successor).wait(70)
+def test_the_task_of_a_killed_worker_is_stranded_or_noted():
+    watch = with_task().end("c@a", is_killed=True).start("c@c").wait(70)
     (found,) = account(watch).findings
     assert (found.cause, found.is_certain) == (Cause.TASKS_STRANDED, True)
     assert account(watch, acks_late=False).notes[0].startswith("c@a ended 70 s ago")

@@ -30,7 +30,7 @@ def plan(*later, inside=None):
 
 def task(uuid, at=10.0, state="SUCCESS", run_s=1.0, **more):
     """Return a task that was received at ``at``, and waited a second."""
-    is_over = state in {"SUCCESS", "FAILURE", "REVOKED", "LOST"}
+    is_over = state in {"SUCCESS", "FAILURE", "REVOKED", "LOST", "UNKNOWN"}
     times = {"received_at": at, "started_at": at + 1, "at": at + 1 + run_s * is_over}
     times["ended_at"] = times["at"] if is_over else None
     return WorkflowTask(uuid, state=state, **{"name": uuid, **times, **more})

@@ -255,7 +255,7 @@ def running(scene: Scene) -> Iterator[Branch]:
         duties = branch.duties
         stack.callback(service.stop, REQUEST_S)
         parts: Sequence[Part] = (
-            *(service.telemetry, service.lost_tasks),
+            *(service.telemetry, service.settling),
             *(service.queue_monitor, duties.diagnoses, duties.alerts),
             *(_watching(service) if scene.setup.is_attached else [service.hosting.release_driver]),
         )

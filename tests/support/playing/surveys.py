@@ -73,6 +73,7 @@ class SceneSurveys(FakeSurveys):
             queues=scene.queues_of(worker),
             lasting_queues=scene.queues_of(worker),
             registered=scene.names,
+            acks_late=dict.fromkeys(scene.names, setup.acks_late),
             slots=setup.slots,
             pool=setup.pool,
             pid=worker.pid,

@@ -9,11 +9,11 @@ import psutil
 import pytest
 
 from cyme.brokers.events import files
+from cyme.features.settling.duty import UNREAD_S
 from cyme.models.records import Broker
 from cyme.monitoring.collector import JUDGE_PERIOD_S
 from cyme.monitoring.history.charts import chart
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.lost_task_finder import UNREAD_S
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import QueueVitals
@@ -248,7 +248,7 @@ def test_a_task_is_lost_only_after_the_last_events_of_its_worker_were_read(town)
     leader.listeners.deliver(SQS, task_event("started"))
     for after_s, state in ((10.0, "STARTED"), (UNREAD_S - 1, "STARTED"), (1.0, "LOST")):
         leader.clock.advance(after_s)
-        leader.service.lost_tasks.poll()
+        leader.service.settling.settle()
         assert leader.service.task_reports.find("u1").state == state
 
 
@@ -270,7 +270,7 @@ def test_a_task_whose_end_another_branch_took_is_neither_running_nor_lost(tmp_pa
         history.write()
         for after_s in (10.0, UNREAD_S):
             leader.clock.advance(after_s)
-            leader.service.lost_tasks.poll()
+            leader.service.settling.settle()
             assert [each.service.task_reports.find("u1").state for each in town] == ["SUCCESS"] * 2
         assert leader.service.telemetry.known.seen("u1") is None
         history.stop(5)

@@ -92,6 +92,7 @@ def shop(start_branch, redis_url, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.feature("settling")
 def test_the_tasks_of_a_killed_worker_run_again_and_the_history_shows_why(shop):
     late, early = shop.send("late", "late", True), shop.send("early", "early", True)
     eventually(lambda: len(shop.runs()) == 2)

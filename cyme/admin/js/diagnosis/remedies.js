@@ -125,6 +125,7 @@ const LINKS = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "failures", { app, name }],
   "lost-tasks": ({ app, name }) => ["Show the lost tasks", "tasks", { state: "LOST", app, name }],
+  "unknown-tasks": ({ app, name }) => ["Show these tasks", "tasks", { state: "UNKNOWN", app, name }],
   "test-alerts": () => ["Open the alert targets", "alerts"],
   "describe-task": ({ app, task }) => ["Open the task", "tasks", app || "-", task],
   "describe-instance": ({ instances: [name = ""] }) =>

@@ -26,6 +26,7 @@ export function taskTimeline() {
 }
 
 function partsOf(/** @type {Schema.TaskDetailsReply} */ task) {
+  if (task.state === "UNKNOWN") return []; // its end has only the time when Cyme noticed it
   const isOver = Boolean(task.ended_at);
   const due = task.due_at ? millis(task.due_at) : -Infinity;
   const last = isOver ? millis(task.ended_at) : Date.now();

@@ -23,6 +23,7 @@ const STATES = {
   REVOKED: ["cancelled", "warn"],
   REJECTED: ["rejected", "bad"],
   LOST: ["lost", "bad"],
+  UNKNOWN: ["unknown", "warn"],
   REQUEUED: ["waiting", "idle"],
   NOT_SENT: ["not sent", "warn"],
   PLANNED: ["planned", "idle"],
@@ -55,7 +56,7 @@ export function taskBadge(state) {
 
 /** Whether a task's state is final. */
 export function isFinal(state) {
-  return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST", "CURED"].includes(
+  return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST", "UNKNOWN", "CURED"].includes(
     String(state).toUpperCase(),
   );
 }

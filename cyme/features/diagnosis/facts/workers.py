@@ -124,7 +124,9 @@ class WorkerFactFinder(UseCases):
         apps = asked.apps
         name_of = asked.name_of
         left = {each.uuid: each for each in left_behind(watched, tasks, inspection, now)}
-        stranded = seen.stranded(inspection.unacknowledged, tasks, now, name_of, left)
+        listed = {it.uuid for each in inspection.workers.values() for it in each.tasks}
+        unlisted = (each for each in inspection.unacknowledged if each.uuid not in listed)
+        stranded = seen.stranded(unlisted, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
         known_tasks = self._known_tasks(asked, workers)

@@ -21,7 +21,7 @@ from cyme.features.diagnosis.rules.inputs import (
     SlotUse,
     TroubledTask,
 )
-from cyme.features.diagnosis.rules.seen import in_trouble, instance_of
+from cyme.features.diagnosis.rules.seen import in_trouble, instance_of, last_event_at
 from cyme.models.inspection import Holding
 from cyme.models.task_events import EXPIRED, TaskEventKind
 from cyme.monitoring.attempts.record import TRIES_MAX
@@ -209,11 +209,11 @@ def _unreported(facts: Facts, queue: str, tasks: Sequence[SeenTask]) -> Iterator
     """Yield the tasks that were sent a while ago, and that no worker has reported."""
     since = max(facts.missed_at, facts.now - LATELY_S)
     for task in tasks:
-        is_unreported = task.kind is TaskEventKind.SENT and task.queue == queue
+        is_unreported = task.is_unreceived and task.queue == queue
         if (
             is_unreported
             and not task.has_eta
-            and since < task.at <= facts.now - RECEIPT_DELAY_S_MAX
+            and since < last_event_at(task) <= facts.now - RECEIPT_DELAY_S_MAX
         ):
             yield task
 
@@ -251,7 +251,7 @@ def _progress(facts: Facts, tasks: Sequence[SeenTask], reserved: Collection[str]
 
 
 def _newest_first(tasks: Iterable[SeenTask], now: float) -> tuple[TroubledTask, ...]:
-    return tuple(in_trouble(each, now) for each in sorted(tasks, key=lambda each: -each.at))
+    return tuple(in_trouble(each, now) for each in sorted(tasks, key=last_event_at, reverse=True))
 
 
 def _has_failed(task: SeenTask) -> bool:
@@ -259,7 +259,7 @@ def _has_failed(task: SeenTask) -> bool:
 
 
 def _was_cut_off(task: SeenTask) -> bool:
-    if task.kind is TaskEventKind.LOST:
+    if task.has_died:
         return task.started_at is not None
     return task.deaths > 0 and not task.is_over
 

@@ -95,6 +95,7 @@ CATALOGUE: Final = {
     Cause.TASKS_FAILING: Entry(AlertKind.TASKS_FAILING),
     Cause.TASKS_DYING: Entry(AlertKind.TASKS_FAILING),
     Cause.TASKS_LOST: Entry(_NOT_RUN),
+    Cause.OUTCOMES_UNKNOWN: Entry(),  # a plain worker's task may raise Ignore on purpose
     Cause.TASKS_DOUBLED: Entry(_STUCK),
     Cause.TASKS_DISCARDED: Entry(_NOT_RUN),
     Cause.TASKS_POSTPONED: Entry(_NOT_RUN),

@@ -59,7 +59,6 @@ from cyme.features.diagnosis.rules.rule import (
 from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.features.diagnosis.rules.work import discarded, harm, kept_data, policies, stopped
 from cyme.models.inspection import HeldTask, Holding
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import counted, duration
 from cyme.values import replace
 
@@ -97,7 +96,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     progress.faulty_limits,
     additions.limits_refused,
     progress.stalled_limits,
-    unreported.unknown_outcomes,
+    unreported.unreceived_tasks,
     abandoned.abandoned_queues,
     # Servers
     brokers.broker_drops,
@@ -127,6 +126,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     failures.doubts_about_releases,
     harm.dying_tasks,
     harm.lost_tasks,
+    unreported.silent_ends,
     harm.cured_errors,
     harm.eventless_tasks,
     for_each_name(
@@ -154,14 +154,6 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     progress.fruitless,
 )
 
-_OVER: Final = {
-    "SUCCESS": "has succeeded",
-    "FAILURE": "has failed",
-    "REVOKED": "was revoked",
-    "REJECTED": "was rejected",
-    "LOST": "is lost: its worker ended while it ran",
-}
-
 
 def diagnose(facts: Facts) -> Diagnosis:
     if facts.failure_kind is FailureKind.SLOW:
@@ -188,6 +180,8 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
     else:
         asked = [each.text for each in questions]
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
+    basis = sum((each.counts for each in questions), _basis(facts))
+    is_unchecked = bool(facts.queues) and basis.is_empty
     states = (f"{each.instance} is {each.state}." for each in idle)
     return Diagnosis(
         findings=findings,
@@ -200,10 +194,10 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
             *consuming.unread(facts.queues),
         ),
         state=" ".join((*states, *additions.additions_disabled(facts))),
-        is_whole=not doubts,
+        is_whole=not (doubts or is_unchecked),
         late_steps_of=tuple(each.late_step_of for each in doubts if each.late_step_of),
         notes=tuple(each.text for each in notes),
-        basis=sum((each.counts for each in questions), _basis(facts)),
+        basis=basis,
     )
 
 
@@ -280,10 +274,7 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
             about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
             state = f"It was never sent. {not_run.why_not_sent(failed)} The task was {failed.uuid}."
             return replace(queues, findings=about, state=state)
-    state = "No worker has received it: it waits in its queue, or was sent elsewhere."
-    if facts.dropped:
-        state = "No worker has it. It waits in a queue, or Cyme has dropped its record."
-    return replace(without_effects(queues), state=state)
+    return replace(without_effects(queues), state="")  # its record says the rest
 
 
 def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) -> Diagnosis:
@@ -306,15 +297,3 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
     return replace(
         queues, findings=backends + own, state=f"{holding.runs_text(facts, worker, task)}."
     )
-
-
-def over(task: TaskSighting, now: float) -> str:
-    """Describe in one sentence how a task ended; empty if it has not ended."""
-    if task.state not in _OVER:
-        return ""
-    ago = "" if task.ended_at is None else f" {duration(max(0.0, now - task.ended_at))} ago"
-    where = f" on {task.instance}" if task.instance else ""
-    why = f": {task.exception}" if task.exception and task.state == "FAILURE" else ""
-    if "(SIGKILL)" in why:
-        why += ", possibly because the machine ran out of memory"
-    return f"{task.name or 'The task'} {_OVER[task.state]}{where}{ago}{why}."

@@ -14,9 +14,9 @@ from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, E
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, DoubledTask, Facts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Note
+from cyme.features.settling.rules.processes import ORDER_MARGIN_S
 from cyme.models.task_events import is_random_id
 from cyme.monitoring.heard_workers import WorkerRecord
-from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.seen_task import SeenTask
 from cyme.text.words import counted, duration, listed
 

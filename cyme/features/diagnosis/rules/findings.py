@@ -81,6 +81,7 @@ class Cause(OpenEnum):
     TASKS_FAILING = "tasks-failing"
     TASKS_DYING = "tasks-dying"
     TASKS_LOST = "tasks-lost"
+    OUTCOMES_UNKNOWN = "outcomes-unknown"
     TASKS_DOUBLED = "tasks-doubled"
     TASKS_DISCARDED = "tasks-discarded"
     TASKS_POSTPONED = "tasks-postponed"
@@ -206,8 +207,12 @@ class Basis(Struct, frozen=True):
     def __add__(self, other: Basis) -> Basis:
         return Basis(*map(sum, zip(astuple(self), astuple(other), strict=True)))
 
+    @property
+    def is_empty(self) -> bool:
+        return not (self.queues or self.workers)
+
     def __str__(self) -> str:
-        if not (self.queues or self.workers):
+        if self.is_empty:
             return "No queue or worker was checked."
         ended = f"over {ENDED_MAX}" if self.ended >= ENDED_MAX else self.ended
         return (
@@ -260,11 +265,16 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         if not self.is_whole:
             return "Cyme cannot tell whether anything is stuck."
         if self.state or not self.waiting:
-            return self.state or "Nothing is stuck."
+            return self.state or f"{self._no_finding}."
         return (
             f"Nothing is stuck. Waiting: {self.depth} in queues, {self.reserved} reserved by "
             "workers."
         )
+
+    @property
+    def _no_finding(self) -> str:
+        # Workers may run that no app names.
+        return "Cyme has no finding" if self.basis.is_empty else "Nothing is stuck"
 
     def verdict(self, *, has_muted: bool) -> str:
         """Return the answer in one line. Without a finding, it names what it rests on."""
@@ -272,10 +282,8 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
             return self.summary
         muted = ", apart from what is muted" if has_muted else ""
         if buts := self._reservations(has_muted=has_muted):
-            return f"Nothing is stuck{muted}, but {', and '.join(buts)}. {self.basis}"
-        if not (self.basis.queues or self.basis.workers):  # workers may run that no app names
-            return f"Cyme has no finding{muted}. {self.basis}"
-        return f"All is well{muted}. {self.basis}"
+            return f"{self._no_finding}{muted}, but {', and '.join(buts)}. {self.basis}"
+        return f"{self._no_finding if self.basis.is_empty else 'All is well'}{muted}. {self.basis}"
 
     def _reservations(self, *, has_muted: bool) -> list[str]:
         """Return what is no finding, and still forbids the words "All is well"."""

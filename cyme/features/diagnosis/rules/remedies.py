@@ -39,6 +39,7 @@ class RemedyAction(StrEnum):
     LOGS = "logs"
     TEST_ALERTS = "test-alerts"
     FAILED_TASKS = "failed-tasks"
+    UNKNOWN_TASKS = "unknown-tasks"
     LOST_TASKS = "lost-tasks"
     DESCRIBE_INSTANCE = "describe-instance"
     DESCRIBE_TASK = "describe-task"
@@ -75,6 +76,7 @@ _COMMANDS: Final = {
     RemedyAction.LOGS: "cyme logs {instances}",
     RemedyAction.FAILED_TASKS: "cyme get tasks --state FAILURE --name {name}",
     RemedyAction.LOST_TASKS: "cyme get tasks --state LOST --name {name}",
+    RemedyAction.UNKNOWN_TASKS: "cyme get tasks --state UNKNOWN --name {name}",
     RemedyAction.DESCRIBE_INSTANCE: "cyme describe instance {instances}",
     RemedyAction.DESCRIBE_TASK: "cyme describe task {task}",
     RemedyAction.DESCRIBE_APP: "cyme describe app {app}",

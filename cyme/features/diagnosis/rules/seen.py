@@ -9,6 +9,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.deviations import LOOP_S
 from cyme.features.diagnosis.rules.findings import LATELY_S
 from cyme.features.diagnosis.rules.inputs import TroubledTask, UnrunTask
+from cyme.features.settling.rules.deliveries import is_same_delivery
 from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind, unregistered_name
@@ -56,9 +57,14 @@ def in_trouble(task: SeenTask, now: float, name_of: NameOf = instance_of) -> Tro
         queue=task.queue,
         deliveries=task.deliveries,
         starts=task.starts,
-        at_s=max(0.0, now - task.at),
+        at_s=max(0.0, now - last_event_at(task)),
         deaths=task.deaths,
     )
+
+
+def last_event_at(task: SeenTask) -> float:
+    """Return the time of a task's state, or of its sending if no worker has reported it."""
+    return (task.is_unreceived and task.sent_at) or task.at
 
 
 def troubled(
@@ -83,7 +89,8 @@ def stranded(
     left = {
         task.uuid: task
         for task in tasks
-        if task.kind is TaskEventKind.REQUEUED or task.uuid in left_ids
+        # A return has a reason of its own if the end of its worker is not known.
+        if (task.kind is TaskEventKind.REQUEUED and not task.exception) or task.uuid in left_ids
     }
     delivered_by_id = {
         each.uuid: TroubledTask(
@@ -95,7 +102,8 @@ def stranded(
             deaths=each.deaths,
         )
         for each in delivered
-        if each.uuid in left or each.deaths >= DEATHS_MAX
+        if (each.uuid in left and is_same_delivery(left[each.uuid], each))
+        or each.deaths >= DEATHS_MAX
     }
     # On a broker that does not show its deliveries, an event reports that a task has to wait.
     waiting = (task for task in left.values() if task.deaths >= DEATHS_MAX)
@@ -113,7 +121,7 @@ def lost(
     for task in tasks:
         if task.kind is TaskEventKind.SUCCEEDED:
             succeeded.add(task.name)
-        elif task.kind is TaskEventKind.LOST and task.name not in succeeded:
+        elif task.has_died and task.name not in succeeded:
             lost_tasks.append(in_trouble(task, now, name_of))
     return [each for each in lost_tasks if each.at_s < LATELY_S]
 
@@ -130,9 +138,9 @@ def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[
         in_trouble(task, now)
         for task in tasks
         # RabbitMQ keeps a delayed task of a quorum queue elsewhere until it is due.
-        if task.kind is TaskEventKind.SENT
+        if task.is_unreceived
         and not task.has_eta
-        and since < task.at <= now - UNRECEIVED_FROM_S
+        and since < last_event_at(task) <= now - UNRECEIVED_FROM_S
     ]
 
 

@@ -6,7 +6,8 @@ cannot store. So its queue is empty, and nothing fails.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from functools import partial
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import (
@@ -29,10 +30,11 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt, Question
-from cyme.models.inspection import HeldTask, Holding
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Question
 from cyme.models.running_workers import Deliveries
 from cyme.monitoring.baselines import FACTOR
+from cyme.monitoring.outcomes import CASUALTIES_MAX
+from cyme.monitoring.seen_task import SeenTask
 from cyme.text.words import counted, duration, fine_duration, listed
 
 #: So many surveys must find messages vanished. One may fall between a delivery and its event.
@@ -231,7 +233,18 @@ def hides_drops(case: Case) -> bool:
 
 def outcomes_missing(case: Case) -> Verdict:
     """Tasks that used to succeed start and leave their worker, and no event reports their end."""
-    tasks = [each for each in _without_outcome(case) if each.name in case.facts.longest_s]
+    facts = case.facts
+    # With the settings, Cyme checks the result backend itself.
+    nodes = {name for it in case.consuming if not it.has_known_settings for name in it.names}
+    tasks = [
+        task
+        for name in facts.names
+        if name.name in facts.longest_s
+        for task in _ended_silently(facts, name)
+        if task.worker in nodes
+        and task.queue in {"", case.queue.name}
+        and facts.age(task.heard_at) < case.ended_s
+    ]
     if len(tasks) < TASKS_MIN:
         return None
     workers = names(case.consuming)
@@ -250,30 +263,50 @@ def outcomes_missing(case: Case) -> Verdict:
     )
 
 
-def unknown_outcomes(facts: Facts) -> Iterator[Doubt]:
-    """Yield the gaps that are no finding: a few tasks are gone, or all may raise Ignore."""
+def unreceived_tasks(facts: Facts) -> Iterator[Doubt]:
+    """Yield the gaps that are no finding, because only a few tasks are gone."""
     for case in cases_of(facts):
         if (gone := _gone(case)) and not tasks_dropped(case):
             yield Doubt(
                 f"what became of {counted(len(gone), 'task')} of {case.queue.name} (no worker has "
                 f"reported {gone[0].uuid}, and the queue is empty)"
             )
-        tasks = [each for each in _without_outcome(case) if each.name not in facts.longest_s]
-        if len(tasks) >= TASKS_MIN:
-            yield Doubt(
-                f"how the tasks of {case.queue.name} end (they raise Ignore, or the workers cannot "
-                "store their results)"
-            )
 
 
-def _without_outcome(case: Case) -> Iterator[HeldTask]:
-    """Yield the tasks that began after the last one ended, and that their worker no longer has."""
-    facts = case.facts
-    within_s = min(case.ended_s, facts.age(facts.missed_at), LATELY_S)
-    # With the settings, Cyme checks the result backend itself.
-    for worker in (each for each in case.consuming if not each.has_known_settings):
-        held = {each.uuid for each in worker.tasks}
-        for task in worker.seen:
-            is_gone = task.holding is Holding.ACTIVE and task.uuid not in held
-            if is_gone and case.came_by(task) and LASTING_S < facts.age(task.began_at) < within_s:
-                yield task
+def silent_ends(facts: Facts) -> Iterator[Fallback]:
+    """Running workers have ended many tasks of one name, and have sent no event for that."""
+    for name in facts.names:
+        if len(tasks := _ended_silently(facts, name)) < TASKS_MIN:
+            continue
+        more = " or more" if len(tasks) >= CASUALTIES_MAX else ""
+        finding = Finding(
+            cause=Cause.OUTCOMES_UNKNOWN,
+            app=name.app,
+            queue=name.queue,
+            name=name.name,
+            reason=f"Cyme cannot tell how tasks of {name.name} end: "
+            f"{counted(len(tasks), 'task')}{more} ended without an event.",
+            evidence=(
+                Evidence(
+                    f"the last is {tasks[0].uuid}, which {tasks[0].worker} started and no longer "
+                    "has",
+                    facts.age(tasks[0].at),
+                ),
+            ),
+            remedy=Remedy(RemedyAction.UNKNOWN_TASKS, app=name.app, name=name.name),
+            advice="The worker's log shows the cause: a hard time limit under gevent or eventlet, "
+            "or a result that it cannot store. If the task raises Ignore on purpose, attach the "
+            "worker or mute this finding.",
+            tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+        )
+        yield Fallback(finding, partial(_names_any_of, finding.tasks))
+
+
+def _names_any_of(uuids: Collection[str], finding: Finding) -> bool:
+    return not set(uuids).isdisjoint(finding.tasks)
+
+
+def _ended_silently(facts: Facts, name: NameFacts) -> list[SeenTask]:
+    """Return the recent tasks of a name that have ended without an event, the newest first."""
+    tasks = reversed(name.outcomes.silent_ends.values())
+    return [each for each in tasks if facts.age(each.at) < LATELY_S]

@@ -38,7 +38,6 @@ from cyme.models.inspection import HeldTask, Inspection, WorkerAnswer
 from cyme.models.running_workers import Life, QueueTraces, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.lost_tasks import ORDER_MARGIN_S
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
@@ -203,20 +202,13 @@ def left_behind(
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
     for task in (each for each in tasks if not each.is_ignored):
         worker = known.get(task.worker_id) or known.get(task.worker)
-        if worker is None or task.kind not in {TaskEventKind.STARTED, TaskEventKind.LOST}:
-            continue
-        # A plain container returns with the same name and pid. Only its uptime shows that.
-        ends = [
-            it.began_at for it in worker.processes if it.began_at > task.heard_at + ORDER_MARGIN_S
-        ]
-        ends += [task.at] if task.kind is TaskEventKind.LOST else []
-        if ends or not worker.runs:
+        if worker and (task.has_died or (task.kind is TaskEventKind.STARTED and not worker.runs)):
             yield LeftTask(
                 uuid=task.uuid,
                 name=task.name,
                 instance=task.worker,
-                at_s=max(0.0, now - min(ends, default=worker.seen_at)),
-                may_run=not (ends or worker.is_lost),
+                at_s=max(0.0, now - (task.at if task.has_died else worker.seen_at)),
+                may_run=not (task.has_died or worker.is_lost),
                 is_unacknowledged=task.uuid in unacknowledged,
             )
 

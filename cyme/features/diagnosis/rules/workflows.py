@@ -117,12 +117,16 @@ def _stalled(steps: Sequence[DueStep]) -> Finding:
     name = step.name or "a group"
     if step.is_lost:
         reason = f"A workflow is stuck: {name} waits for {step.after_name}, which was lost."
-        advice = "With task_acks_late, such a task returns to its queue."
+        advice = (
+            f"With task_acks_late, such a task returns to its queue. The steps before it have run, "
+            f"so send only {step.after_name} and the steps after it."
+        )
     else:
         reason = f"A chord is stuck: all its tasks have succeeded, but {name} does not follow."
         advice = (
             "A chord needs the results of its tasks. Check that they do not have ignore_result, "
-            "that result_expires outlasts the chord, and that all workers use one result backend."
+            "that result_expires outlasts the chord, and that all workers use one result backend. "
+            f"Unless {name} has run after all, send only that step."
         )
     seen = [f"{counted(len(steps), 'workflow')}, the oldest for {duration(steps[-1].due_s)}"]
     if step.is_polled:
@@ -134,7 +138,7 @@ def _stalled(steps: Sequence[DueStep]) -> Finding:
         reason=reason,
         evidence=tuple(map(Evidence, seen)),
         remedy=Remedy(RemedyAction.DESCRIBE_TASK, step.app, task=step.after),
-        advice=f"{advice} Send the workflow again, and then mute this finding.",
+        advice=f"{advice} Then mute this finding.",
         tasks=tuple(each.after for each in steps[:TASKS_MAX]),
         is_certain=step.is_lost or step.is_polled,
     )

@@ -82,7 +82,7 @@ _NOT_OF_CODE: Final = frozenset({
     Cause.RELEASE_FAILED, Cause.TASKS_STRANDED, Cause.QUEUE_PAUSED, Cause.UNMANAGED_WORKER,
     Cause.TASKS_STOPPED, Cause.SCHEDULE_NOT_SENT, Cause.BEAT_DOUBLED, Cause.ADDITION_MISSING,
     Cause.EVENTS_MISSING, Cause.FAILURES_NOT_KEPT, Cause.TASKS_DISCARDED, Cause.TASKS_POSTPONED,
-    Cause.CLOCK_DIFFERS,
+    Cause.CLOCK_DIFFERS, Cause.OUTCOMES_UNKNOWN,
 })  # fmt: skip
 
 #: These findings cannot replace those of the trial. They compare a task with its past, so they

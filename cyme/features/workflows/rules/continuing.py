@@ -13,7 +13,15 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec import Struct
 
 from cyme.errors import CannotContinue, Conflict
-from cyme.features.workflows.rules.shape import FAILED, SUCCESS, Shape, Step, progress_of, steps_in
+from cyme.features.workflows.rules.shape import (
+    FAILED,
+    SUCCESS,
+    Shape,
+    Step,
+    has_begun,
+    progress_of,
+    steps_in,
+)
 from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.workflows import WorkflowTask
 from cyme.values import replace
@@ -177,12 +185,8 @@ def _awaited(shape: Shape) -> set[str]:
     return {
         step.after.uuid
         for step in shape.steps.values()
-        if step.after is not None and step.after.is_group and not _has_begun(step)
+        if step.after is not None and step.after.is_group and not has_begun(step)
     }
-
-
-def _has_begun(step: Step) -> bool:
-    return step.is_reported or (step.is_group and any(_has_begun(it[0]) for it in step.lanes))
 
 
 def _groups_around(shape: Shape) -> Mapping[str, tuple[str, ...]]:

@@ -16,6 +16,7 @@ from cyme.features.workflows.rules.shape import (
     FAILED,
     PLANNED,
     SUCCESS,
+    UNKNOWN,
     Progress,
     Shape,
     Step,
@@ -194,7 +195,8 @@ def _end_of(step: Step) -> float | None:
     if step.is_group:
         ends = [_end_of(lane[-1]) for lane in step.lanes]
         return max(filter(None, ends), default=None) if all(ends) else None
-    return step.task.ended_at if step.task is not None and step.state == SUCCESS else None
+    task = step.task
+    return task.ended_at if task is not None and step.state == task.state == SUCCESS else None
 
 
 def _spans(step: Step, ready_at: float | None, now: float) -> list[Span]:
@@ -210,6 +212,8 @@ def _spans(step: Step, ready_at: float | None, now: float) -> list[Span]:
         # After a failure nothing waits, until somebody sends the task again.
         since = ended_at if state == "RETRY" else None
     end = task.at if step.is_replaced else task.ended_at or now
+    if task.state == UNKNOWN:  # its time is that of the conclusion
+        end = task.started_at or task.began_at
     since = since or task.received_at or task.at
     started = task.started_at if task.started_at and task.started_at >= since else None
     if started is not None and task.state == "RETRY":

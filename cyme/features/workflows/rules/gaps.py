@@ -1,15 +1,12 @@
-"""What dropped tasks mean for a workflow: a step that seems to be due may have run unseen."""
+"""What missing events mean for a workflow: a step that seems to be due may have run unseen."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import Final
 
-from cyme.features.workflows.rules.shape import FAILED, SUCCESS
+from cyme.features.workflows.rules.shape import FAILED, SUCCESS, UNKNOWN
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.workflows import WorkflowTask
-
-UNKNOWN: Final = "UNKNOWN"
 
 
 def may_lack_tasks(tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bool:
@@ -21,9 +18,12 @@ def may_lack_tasks(tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bo
 
 def may_have_ended(state: str, tasks: Collection[WorkflowTask], drops: Iterable[Span]) -> bool:
     """Return whether a workflow only seems to run, as far as anybody can tell."""
+    under_way = [task for task in tasks if task.state not in {SUCCESS, UNKNOWN, *FAILED}]
+    if state == "STARTED" and not under_way and any(task.state == UNKNOWN for task in tasks):
+        return True
     # The history keeps the rows of planned steps when it omits those of other successes.
     dropped_at = max((each.until for each in drops if each.lacks_counts), default=None)
     if state != "STARTED" or dropped_at is None:
         return False
-    runs = any(task.at > dropped_at and task.state not in {SUCCESS, *FAILED} for task in tasks)
+    runs = any(task.at > dropped_at for task in under_way)
     return not runs and any(task.began_at <= dropped_at for task in tasks)

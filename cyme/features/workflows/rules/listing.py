@@ -11,7 +11,14 @@ from msgspec import Struct
 from cyme.errors import InvalidRequest
 from cyme.features.workflows.rules import gaps
 from cyme.features.workflows.rules.drawing import period_of
-from cyme.features.workflows.rules.shape import FAILED, SUCCESS, Progress, progress_of, shape_of
+from cyme.features.workflows.rules.shape import (
+    FAILED,
+    SUCCESS,
+    UNKNOWN,
+    Progress,
+    progress_of,
+    shape_of,
+)
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.workflows import Tally, Ties, WorkflowTask
 from cyme.values import replace
@@ -53,7 +60,7 @@ class Summary(Struct, frozen=True, kw_only=True):
 
     @property
     def state(self) -> str:
-        return gaps.UNKNOWN if self.may_have_ended else self.progress.state
+        return UNKNOWN if self.may_have_ended else self.progress.state
 
 
 def state_named(word: str) -> str:

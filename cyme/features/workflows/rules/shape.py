@@ -7,7 +7,8 @@ Laws:
 
 * every task is in exactly one lane, whatever its events claim;
 * lanes are nested at most ``DEPTH_MAX`` deep, although a task may send itself for ever;
-* a step that no worker has reported is ``NOT_SENT`` if it waits for a failure, else ``PLANNED``.
+* a step that no worker has reported is ``NOT_SENT`` if it waits for a failure, else ``PLANNED``;
+* a task with an unknown outcome has succeeded if a worker has reported the step that waits for it.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ SIZE_MAX: Final = 10_000_000
 NOT_SENT: Final = "NOT_SENT"
 PLANNED: Final = "PLANNED"
 SUCCESS: Final = "SUCCESS"
+UNKNOWN: Final = "UNKNOWN"
 FAILED: Final = frozenset({"FAILURE", "REVOKED", "REJECTED", "LOST"})
 
 _Planned = tuple[str, str, int, int, int]
@@ -183,7 +185,7 @@ def _apply(plan: Sequence[_Planned], task: WorkflowTask, steps: dict[str, Step])
             step.inside = planned_steps[inside]
         if after >= 0 and (before := planned_steps[after]) is not step.after and before is not None:
             _put_after(step, before)
-        if step.uuid == task.parent and (old := step.task) and old.state == "STARTED":
+        if step.uuid == task.parent and (old := step.task) and old.state in {"STARTED", UNKNOWN}:
             step.is_replaced |= old is not task and (old.started_at or 0) < (task.ended_at or inf)
 
 
@@ -250,14 +252,25 @@ def _nested(lanes: Sequence[list[Step]], steps: dict[str, Step]) -> list[list[St
     return top
 
 
-def _judge(lane: Sequence[Step], *, is_blocked: bool) -> bool:
-    """Set the states of a lane's steps; return whether a failure blocks what follows the lane."""
-    for step in lane:
+def _judge(lane: Sequence[Step], *, is_blocked: bool, has_gone_on: bool = False) -> bool:
+    """Set the states of a lane's steps; return whether a failure blocks what follows the lane.
+
+    Args:
+        has_gone_on: Whether the step that waits for the lane has begun.
+    """
+    for step, following in zip(lane, (*lane[1:], None), strict=True):
+        is_followed = has_gone_on if following is None else has_begun(following)
         if step.task is not None and not step.is_replaced:
-            step.state = step.task.state
+            step.state = SUCCESS if is_followed and step.task.state == UNKNOWN else step.task.state
             is_blocked = step.state in FAILED
         else:
             step.state = NOT_SENT if is_blocked else PLANNED
-        blocked = [_judge(each, is_blocked=is_blocked) for each in step.lanes]
+        has_callback = is_followed and step.is_group
+        blocked = [_judge(it, is_blocked=is_blocked, has_gone_on=has_callback) for it in step.lanes]
         is_blocked |= step.is_group and any(blocked)
     return is_blocked
+
+
+def has_begun(step: Step) -> bool:
+    """Return whether a worker has reported a task, or the beginning of a group."""
+    return step.is_reported or (step.is_group and any(has_begun(it[0]) for it in step.lanes))

@@ -5,7 +5,7 @@ import pytest
 from cyme.features.diagnosis.rules import unreported
 from cyme.features.diagnosis.rules.case import Case
 from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import LeftTask
+from cyme.features.diagnosis.rules.inputs import LeftTask, NameFacts, QueueProgress
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.watched import (
     Signs,
@@ -19,7 +19,10 @@ from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.models.inspection import WorkerAnswer
 from cyme.models.running_workers import Deliveries, Life, Presence
 from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.outcomes import NameOutcomes
+from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen
 from cyme.values import replace
 from cyme.worker_protocol.additions import ADDITIONS
@@ -220,11 +223,21 @@ def test_a_stopped_worker_cannot_have_taken_unreported_deliveries():
     assert unreported.deliveries_unreported(absent).cause is Cause.MESSAGE_REFUSED
 
 
-def test_missing_outcomes_are_a_doubt_only_for_a_watched_name_that_never_had_one():
-    own = worker("c@a", seen=tuple(active(30, uuid=f"t{n}") for n in range(5)))
-    assert said(unreported.unknown_outcomes, facts(watched(own)))
-    assert not said(unreported.unknown_outcomes, facts(watched(own), longest_s={"mail": 1.0}))
-    assert not said(unreported.unknown_outcomes, facts(own))
+def test_silent_ends_of_a_watched_name_that_used_to_succeed_point_to_the_result_backend():
+    outcomes = NameOutcomes()
+    for uuid in map(str, range(5)):
+        task = SeenTask(uuid, TaskEventKind.UNKNOWN, NOW, worker="c@a", heard_at=NOW - 30)
+        outcomes.silent_ends[uuid] = task
+    known = {"names": (NameFacts(name="mail", outcomes=outcomes),), "longest_s": {"mail": 1.0}}
+    own = worker("c@a")
+    found = unreported.outcomes_missing(case(watched(own), **known))
+    assert (found.cause, len(found.tasks)) == (Cause.NO_PROGRESS, 5)
+    [silent] = unreported.silent_ends(facts(watched(own), **known))
+    assert silent.unless(found)
+    assert not unreported.outcomes_missing(case(watched(own), names=known["names"]))
+    assert not unreported.outcomes_missing(case(own, **known))
+    others_end = {"orders": QueueProgress(ended_at=NOW)}
+    assert not unreported.outcomes_missing(case(watched(own), **known, progress=others_end))
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ const STATES = [
   ["REVOKED", "Cancelled"],
   ["REJECTED", "Rejected"],
   ["LOST", "Lost"],
+  ["UNKNOWN", "Outcome unknown"],
   ["CURED", "Done at a retry"],
 ];
 

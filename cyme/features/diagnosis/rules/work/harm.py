@@ -33,6 +33,8 @@ from cyme.values import replace
 #: These findings of a name say more about its deaths or its errors.
 _TELLING: Final = frozenset({Cause.TASK_ENDS_WORKERS, Cause.WORKER_DIFFERS, Cause.TASKS_FAILING})
 
+_WITH_ACKS_LATE: Final = "With acks_late, the broker delivers such a task again."
+
 
 def _tells_of(name: NameFacts, finding: Finding) -> bool:
     return finding.name == name.name and finding.cause in _TELLING
@@ -91,17 +93,32 @@ def _was_ordered(facts: Facts, name: NameFacts, task: Casualty) -> bool:
     return not any(each.failures or each.lost_branch for each in own)
 
 
-def _of_losses(facts: Facts, name: NameFacts, tasks: Sequence[Casualty]) -> Finding:
+def _of_losses(facts: Facts, name: NameFacts, casualties: Sequence[Casualty]) -> Finding:
+    lost = [each for each in casualties if not each.may_have_ended]
+    tasks = lost or casualties
     workers = listed(list(dict.fromkeys(_worker_of(name, each) for each in tasks)))
-    are = "is" if len(tasks) == 1 else "are"
+    finding = replace(
+        _finding(name, tasks, Cause.TASKS_LOST), evidence=(_last(facts, name, tasks),)
+    )
+    if not lost:
+        return replace(
+            finding,
+            reason=f"{_counted(name, tasks)} may be lost with {workers}.",
+            remedy=Remedy(RemedyAction.UNKNOWN_TASKS, app=name.app, name=name.name),
+            advice=f"Such a task may also have ended just before its worker. Check what it has "
+            f"done before you send it again. {_WITH_ACKS_LATE}",
+            is_certain=False,
+        )
+    is_watched = name.app in facts.watched_apps
+    advice = "Cyme has no copy of a lost task, so the application must send it again."
+    if is_watched:  # only its silence shows its end
+        advice = f"Check that the worker has ended, and has not only lost the broker. {advice}"
     return replace(
-        _finding(name, tasks, Cause.TASKS_LOST),
-        reason=f"{_counted(name, tasks)} {are} lost with {workers}.",
-        evidence=(_last(facts, name, tasks),),
+        finding,
+        reason=f"{_counted(name, tasks)} {'is' if len(tasks) == 1 else 'are'} lost with {workers}.",
         remedy=Remedy(RemedyAction.LOST_TASKS, app=name.app, name=name.name),
-        advice="Cyme has no copy of a lost task, so the application must send it again. With "
-        "acks_late, the broker delivers such a task again.",
-        is_certain=name.app not in facts.watched_apps,  # Cyme does not know their acks_late
+        advice=f"{advice} {_WITH_ACKS_LATE}",
+        is_certain=not is_watched,
     )
 
 

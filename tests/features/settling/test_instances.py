@@ -1,11 +1,15 @@
+"""How a cluster settles the tasks of the workers that it has started."""
+
 import pytest
 from msgspec import structs
 
 from cyme.errors import NotFound
+from cyme.features.settling.duty import LOOK_PERIOD_S, UNREAD_S
 from cyme.models.branches import BranchState
+from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import WorkerEvent
-from cyme.monitoring.lost_task_finder import UNREAD_S
+from cyme.monitoring.recent_tasks import RecentTasks
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
 from tests.doubles import stub
@@ -34,7 +38,7 @@ def take(town, *events):
 
 def polled(house, *uuids):
     """Have a branch look for lost tasks; return the states of some tasks then."""
-    house.service.lost_tasks.poll()
+    house.service.settling.settle()
     return [house.service.task_reports.find(uuid).state for uuid in uuids or ("u1",)]
 
 
@@ -63,8 +67,8 @@ def test_a_task_that_raised_ignore_is_not_lost_but_its_replacement_may_be(town):
         events += started, WorkerEvent("w1@b2", started.at, online=True, ignored=uuid)
     listening = take(town, *events, structs.replace(started, at=started.at + 1))
     assert polled(listening, "u2") == ["LOST"]
-    with pytest.raises(NotFound):
-        listening.service.task_reports.find("u1")
+    listening.clock.advance(LOOK_PERIOD_S)
+    assert polled(listening) == ["UNKNOWN"]
 
 
 def test_a_task_is_lost_with_a_worker_that_was_killed_and_started_again_at_once(town):
@@ -101,13 +105,12 @@ def test_a_task_that_is_acknowledged_late_is_delivered_again(town):
 
 def test_what_a_worker_reports_while_its_application_is_asked_counts(town, monkeypatch):
     listening = take(town, task_event("started", name="add"))
-    finder = listening.service.lost_tasks
 
     def late_tasks(_app, _names):
         listening.listeners.deliver(BROKER, task_event("succeeded", after_s=0.5))
         return ()
 
-    monkeypatch.setattr(finder, "late_tasks", late_tasks)
+    monkeypatch.setattr(listening.service.settling._facts, "_late_tasks", late_tasks)
     assert polled(listening) == ["SUCCESS"]
 
 
@@ -158,9 +161,10 @@ def test_no_task_is_lost_while_its_end_may_wait_in_the_backlog(town):
 def test_nobody_is_asked_about_a_task_that_was_just_heard(town):
     listening, _ = collector(town)
     _, node = elsewhere(town)
+    listening.service.settling.settle()  # the first round searches the history
     listening.listeners.deliver(BROKER, task_event("started", node=node))
     town.asked.clear()
-    listening.service.lost_tasks.poll()
+    listening.service.settling.settle()
     assert town.asked == []
 
 
@@ -178,15 +182,36 @@ def test_a_task_that_is_heard_during_the_check_is_not_lost(town):
 
 def test_the_last_events_in_files_have_time_before_a_task_is_lost(town):
     listening = take(town, task_event("started", name="add", node="w1@b2"))
-    stub(listening.service.telemetry.collecting, "reads_files", return_value=True)
+    [key] = listening.service.telemetry.collecting.listening()
+    listening.service.telemetry.collecting.sink_of(key).use(Broker("sqs://127.0.0.1:1"))
     assert polled(listening) == ["STARTED"]
     listening.clock.advance(UNREAD_S)
     assert polled(listening) == ["LOST"]
 
 
-def test_a_task_whose_end_may_have_been_missed_is_forgotten_and_not_lost(town):
+def after_a_gap(town):
     listening = take(town, task_event("started", name="add", node="w1@b2"))
     [ledger] = listening.service.telemetry.collecting.ledgers().values()
     ledger.note_gap(listening.clock.wall())
-    listening.service.lost_tasks.poll()
-    assert ledger.recents.find("u1") is None
+    polled(listening)
+    listening.clock.advance(LOOK_PERIOD_S)
+    return listening
+
+
+def test_a_task_whose_end_may_have_been_missed_is_not_lost(town):
+    assert polled(after_a_gap(town)) == ["UNKNOWN"]
+
+
+def test_no_outcome_is_unknown_beside_a_branch_that_lacks_that_state(town):
+    other, _ = elsewhere(town)
+    town.change(str(other.records.branch_id), version="0.7.0")
+    assert polled(after_a_gap(town)) == ["STARTED"]
+
+
+def test_an_end_that_another_leader_has_heard_counts(town):
+    listening = after_a_gap(town)
+    other, _ = elsewhere(town)
+    ended = RecentTasks().take(task_event("failed", after_s=1, node="w1@b2")).sighting()
+    stub(other.service.telemetry.known, "find", return_value=[ended])
+    assert polled(listening) == ["FAILURE"]
+    assert listening.service.telemetry.known.seen("u1") is None

@@ -1,0 +1,1 @@
+"""The pure rules that settle a task."""
