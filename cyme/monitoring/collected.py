@@ -18,7 +18,7 @@ from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Outage, Reason, Span
 from cyme.monitoring.performance.runs import ENDS
 from cyme.monitoring.recent_tasks import OPEN_MAX
-from cyme.monitoring.reconciliation import Sends
+from cyme.monitoring.reconciliation.worker import Sends
 from cyme.monitoring.seen_task import SeenTask, alike
 from cyme.monitoring.successes import WAITING_MAX, Detail, Success, Successes, affordable_detail
 from cyme.monitoring.task_stats import TaskLedger

@@ -41,7 +41,7 @@ from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.reconciliation import Reconciliation
+from cyme.monitoring.reconciliation.workers import Reconciliation
 from cyme.monitoring.seen_task import SeenTask, alike
 from cyme.monitoring.successes import Success
 from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts

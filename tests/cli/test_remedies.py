@@ -21,7 +21,7 @@ from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import RETURN_S
-from cyme.monitoring.reconciliation import Shortfall
+from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID

@@ -37,7 +37,8 @@ from cyme.models.running_workers import (
 )
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.heard_workers import WORKERS_MAX, WorkerRecord
-from cyme.monitoring.reconciliation import CONFIRM_S, Sends
+from cyme.monitoring.reconciliation.balance import CONFIRM_S
+from cyme.monitoring.reconciliation.worker import Sends
 from cyme.monitoring.roster import Roster, WorkerPast
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor

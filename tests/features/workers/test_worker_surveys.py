@@ -13,7 +13,7 @@ from cyme.features.workers.unmanaged_workers import (
 from cyme.features.workers.watch_coverage import MISSES_AFTER_ANSWER_MAX, WATCH_SURVEY_PERIOD_S
 from cyme.models.inspection import OwnCount
 from cyme.models.running_workers import Announcement, MailboxName, RollCall
-from cyme.monitoring.reconciliation import CONFIRM_S
+from cyme.monitoring.reconciliation.balance import CONFIRM_S
 from tests.controller.house import BROKER
 from tests.doubles import spy, stub
 from tests.features.workers.fleet import ATTACHED, NODE

@@ -9,7 +9,8 @@ from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.inspection import OutboxReport
 from cyme.monitoring.missing_periods import Outage, Reason, Span
-from cyme.monitoring.reconciliation import OPEN_S, Shortfall
+from cyme.monitoring.reconciliation.losses import OPEN_S
+from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
 from tests.rules.diagnosis.builders import NOW, facts, worker
 

@@ -290,4 +290,4 @@ def test_a_notice_waits_for_its_own_task_and_opens_no_account_of_a_worker():
     for each in run("a", 1):
         ledger.take(each, 1.0)
     assert (ledger.recents.find(ID).own_state, dict(ledger.own_events)) == ("", {})
-    assert not ledger.reconciliation._accounts
+    assert not ledger.reconciliation._workers

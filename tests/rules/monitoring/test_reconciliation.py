@@ -7,19 +7,13 @@ import pytest
 
 from cyme.models.inspection import OutboxReport, OwnCount
 from cyme.models.task_events import FAILED, SENT, STARTED, TaskEvent, WorkerEvent
-from cyme.monitoring import reconciliation
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Reason, Span, within
-from cyme.monitoring.reconciliation import (
-    CONFIRM_S,
-    DOUBT_S,
-    OPEN_S,
-    SILENT_OPEN_S,
-    VANISHED_S,
-    Reconciliation,
-    Sends,
-    Shortfall,
-)
+from cyme.monitoring.reconciliation import workers as reconciled_workers
+from cyme.monitoring.reconciliation.balance import CONFIRM_S, DOUBT_S
+from cyme.monitoring.reconciliation.losses import OPEN_S, SILENT_OPEN_S
+from cyme.monitoring.reconciliation.worker import Sends, Shortfall
+from cyme.monitoring.reconciliation.workers import VANISHED_S, Reconciliation
 
 NODE = "w1@pod"
 
@@ -227,7 +221,7 @@ def test_a_forgotten_worker_is_not_blamed_for_the_events_that_had_arrived(worker
     for _ in range(3):
         worker.answer(5)
     assert worker.is_well
-    monkeypatch.setattr(reconciliation, "WORKERS_MAX", 2)
+    monkeypatch.setattr(reconciled_workers, "WORKERS_MAX", 2)
     others = [WorkerEvent(f"w{number}@other", 0.0, online=True) for number in range(9)]
     worker.accounts.take(others, worker.now + 1)
     assert worker.accounts.shortfalls(worker.now) == {}

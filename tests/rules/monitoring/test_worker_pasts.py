@@ -7,7 +7,8 @@ from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import OwnState, Statement, WorkerEvent
 from cyme.monitoring import task_stats
 from cyme.monitoring.heard_workers import WorkerRecord
-from cyme.monitoring.reconciliation import Reconciliation, Sends
+from cyme.monitoring.reconciliation.worker import Sends
+from cyme.monitoring.reconciliation.workers import Reconciliation
 from cyme.monitoring.roster import Roster
 from cyme.text.arguments import Unmasked
 from tests.rules.monitoring.test_task_stats import NOW, entered, task_event

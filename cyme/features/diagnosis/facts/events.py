@@ -16,7 +16,8 @@ from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.models.inspection import Inspection
 from cyme.models.records import Instance
 from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.reconciliation import DOUBT_S, Sends
+from cyme.monitoring.reconciliation.balance import DOUBT_S
+from cyme.monitoring.reconciliation.worker import Sends
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.values import replace
 

@@ -31,7 +31,8 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Note, RuledOut, Statement
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
 from cyme.monitoring.missing_periods import Reason
-from cyme.monitoring.reconciliation import OPEN_S, Shortfall
+from cyme.monitoring.reconciliation.losses import OPEN_S
+from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.text.words import counted, duration, listed
 from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
 

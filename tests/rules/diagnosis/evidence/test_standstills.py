@@ -15,7 +15,7 @@ from cyme.models.inspection import StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.reconciliation import Shortfall
+from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
 from tests.rules.diagnosis.builders import (
     NOW,

@@ -12,7 +12,7 @@ from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.running_workers import Deliveries, RunningWorker
 from cyme.models.status import InstanceState
-from cyme.monitoring.reconciliation import Shortfall
+from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.monitoring.reserved import reserved_by_queue
 
 
