@@ -331,3 +331,6 @@ class _Socket:
         scores = _typed(self.keys, key, Scores)
         pairs = [(name, str(score)) for name, score in scores.items() if score <= float(most)]
         return pairs if self.protocol == 3 else [*chain(*pairs)]
+
+    def do_zrange(self, key, *_range_and_options):
+        return self.do_zrangebyscore(key, "-inf", "inf")

@@ -19,6 +19,14 @@ def test_only_tasks_with_a_rate_limit_have_one():
     assert (answer.registered[:2], answer.rate_limits) == (("mail", "quiet"), {"mail": "1/m"})
 
 
+def test_a_task_is_acknowledged_late_or_early_only_if_its_worker_says_so():
+    late = "mail [rate_limit=1/m send_events=True acks_late=True]"
+    early = "quiet [send_events=False acks_late=False]"
+    registered = [late, early, "old [send_events=True]"]
+    assert answers.late_acknowledgements(registered) == {"mail": True, "quiet": False}
+    assert answers.late_acknowledgements({"error": "no"}) == {}
+
+
 def test_what_is_strange_is_not_known():
     strange = {"active": {"error": "no"}, "stats": "?", "scheduled": [1, {}]}
     assert answers.answer_of({}) == WorkerAnswer(missing=frozenset(Holding))

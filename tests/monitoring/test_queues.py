@@ -379,6 +379,16 @@ def test_a_queue_can_be_asked_and_purged_at_once(house, broker):
     assert house.probes.closed == ([] if broker == BROKER else [ELSEWHERE.url] * 3)
 
 
+def test_only_a_purge_that_has_happened_is_noted(house):
+    house.declare("mails")
+    house.has_queue("mails", 9)
+    with pytest.raises(Conflict):
+        house.watch.purge(BROKER, "mails", count_max=8, timeout_s=T)
+    assert "mails" not in house.ledger.purged_at
+    house.watch.purge(BROKER, "mails", count_max=9, timeout_s=T)
+    assert house.ledger.purged_at["mails"] == house.clock.wall()
+
+
 def test_who_asks_uses_a_login_of_its_own_and_hears_that_it_does_not_work(house):
     """Another app's is no more than another app's, and may be a wrong one."""
     house.declare("mails")

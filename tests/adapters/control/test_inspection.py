@@ -7,7 +7,7 @@ import gevent
 import pytest
 
 from cyme.brokers.connection.calls import RunningTimeout
-from cyme.brokers.control import result_backends
+from cyme.brokers.control import result_backends, unacknowledged
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.relayed import RelayedInspections
 from cyme.brokers.control.stored_results import stored_results
@@ -50,6 +50,33 @@ def test_a_large_unacknowledged_message_is_not_read(any_redis, inspections):
     any_redis.store({"unacked": records, "unacked_index": Scores(small=1.0, large=2.0, gone=3.0)})
     taken = inspections.inspect(any_redis.broker, [], timeout_s=T).unacknowledged
     assert [(each.uuid, each.queue) for each in taken] == [("small", "orders")]
+
+
+def delivered(redis, **messages):
+    records = {tag: f'[{each}, "", "orders"]' for tag, each in messages.items()}
+    redis.store({"unacked": records, "unacked_index": Scores(dict.fromkeys(records, 1.0))})
+
+
+def test_the_ids_of_all_delivered_messages_are_read(any_redis, inspections):
+    delivered(any_redis, small=envelope("small"), large=envelope("large", argsrepr="x" * 70_000))
+    assert inspections.delivered(any_redis.broker, timeout_s=T) == {"small", "large"}
+
+
+@pytest.mark.parametrize(("limit", "value"), [("_IDS_MAX", 1), ("_ALL_BYTES_MAX", 100)])
+def test_delivered_messages_beyond_a_limit_are_not_known(
+    any_redis, inspections, monkeypatch, limit, value
+):
+    monkeypatch.setattr(unacknowledged, limit, value)
+    delivered(any_redis, first=envelope("first"), second=envelope("second"))
+    assert inspections.delivered(any_redis.broker, timeout_s=T) is None
+
+
+def test_rabbitmq_keeps_no_message_for_a_worker_that_has_ended(inspections):
+    assert inspections.delivered(RABBITMQ, timeout_s=T) == frozenset()
+
+
+def test_the_delivered_messages_of_a_relayed_broker_are_not_known(inspections):
+    assert inspections.delivered(SQS, timeout_s=T) is None
 
 
 def test_only_the_signs_that_another_branch_has_left_are_found(any_broker, inspections):

@@ -29,6 +29,8 @@ const STATES = {
   PLANNED: ["planned", "idle"],
 };
 
+const FINAL_STATES = ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST", "UNKNOWN", "CURED"];
+
 export const taskTone = (state) => STATES[state]?.[1] ?? "idle";
 
 /** Plain workers report only the steps that they have received, so the total is not known. */
@@ -56,9 +58,7 @@ export function taskBadge(state) {
 
 /** Whether a task's state is final. */
 export function isFinal(state) {
-  return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST", "UNKNOWN", "CURED"].includes(
-    String(state).toUpperCase(),
-  );
+  return FINAL_STATES.includes(String(state).toUpperCase());
 }
 
 /** Shows a result: the HTTP response of a URL task, or the value of any other task. */
