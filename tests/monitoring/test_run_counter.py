@@ -75,3 +75,11 @@ def test_a_run_counts_when_the_branch_hears_of_it_whatever_its_workers_clock_say
     event = task_event("failed", after_s=-600, name="pay", exception="KeyError()")
     counter.take([(RecentTasks().take(event), event)], WALL_S, is_biased=False)
     assert {each.first_at for each in counter.accounts.of("shop", "pay").periods} == {WALL_S}
+
+
+def test_a_wrong_date_erases_no_account(tmp_path):
+    accounts, clock = Story().old(".").record, FakeClock(wall_s=1001.0)
+    file = AccountFile(accounts, tmp_path / "errors", clock, kept_s=3600)
+    clock.jump(86_400)
+    file.save()
+    assert list(accounts)

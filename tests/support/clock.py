@@ -21,3 +21,7 @@ class FakeClock:
         assert seconds >= 0, "time does not go back"
         self._monotonic_s += seconds
         self._wall_s += seconds
+
+    def jump(self, seconds: float) -> None:
+        """Set the wall clock alone."""
+        self._wall_s += seconds

@@ -38,6 +38,7 @@ from cyme.greenlets.dormancy import Dormancy
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
+from cyme.models.clock import ExpiryClock
 from cyme.models.records import BranchId
 from cyme.monitoring.missing_periods import Reason, Span, within
 from cyme.peers.failures import Failures
@@ -70,6 +71,7 @@ class Audit(UseCases):
     def __init__(self, context: Context, file: AuditFile) -> None:
         super().__init__(context)
         self._file = file
+        self._expiry = ExpiryClock(self._clock, AUDIT_KEPT_S)
         self._unwritten = Unwritten()
         self._failures = Failures(self._peers)
         self._is_used = BoundedSemaphore()
@@ -120,7 +122,7 @@ class Audit(UseCases):
         elif not entries:
             return
         try:
-            self._on_disk(partial(self._file.add, entries, self._clock.wall()))
+            self._on_disk(partial(self._file.add, entries, self._expiry.now()))
         except StorageUnavailable as exc:
             self._log.warn("cannot write the audit record", exc.detail)
             return
@@ -174,7 +176,7 @@ class Audit(UseCases):
     @remote(writes=False)
     def keep_audit_here(self, file: str, after: int, last: int, packed: bytes) -> int:
         entries = entries_in(packed)
-        now = self._clock.wall()
+        now = self._expiry.now()
         reached = self._on_disk(partial(self._file.receive, file, after, last, entries, now))
         if entries:
             self._note_change()

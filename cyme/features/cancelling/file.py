@@ -23,7 +23,7 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.errors import StorageUnavailable
 from cyme.greenlets.threads import in_thread
-from cyme.models.clock import Clock
+from cyme.models.clock import Clock, ExpiryClock
 from cyme.store.shared_files import replace_shared_file
 from cyme.worker_protocol.cancelled_ids import (
     entry_for,
@@ -54,6 +54,7 @@ class CancelledTasks:
     def __init__(self, path: Path | None, clock: Clock) -> None:
         self._path = path
         self._clock = clock
+        self._expiry = ExpiryClock(clock, CANCELLED_RETENTION_S)
         self._moments: Mapping[str, float] = {}
         self._digest = 0
         self._file_has_more = False  # whether ``load`` left out ids that are still in the file
@@ -94,7 +95,7 @@ class CancelledTasks:
 
     def expire(self) -> None:
         """Drop the ids that are older than ``CANCELLED_RETENTION_S``. Raises like ``add``."""
-        oldest = self._clock.wall() - CANCELLED_RETENTION_S
+        oldest = self._expiry.now() - CANCELLED_RETENTION_S
         has_expired = any(at < oldest for at in self._moments.values())
         if self._file_has_more or has_expired:
             self.add({})
@@ -159,7 +160,7 @@ class CancelledTasks:
         return known is None or (milliseconds(at) > milliseconds(known) and is_reusable(task_id))
 
     def _kept(self, moments: Mapping[str, float]) -> Mapping[str, float]:
-        oldest = self._clock.wall() - CANCELLED_RETENTION_S
+        oldest = self._expiry.now() - CANCELLED_RETENTION_S
         by_age = sorted(moments.items(), key=lambda each: each[1])
         return {task_id: at for task_id, at in by_age[-COUNT_MAX:] if at >= oldest}
 

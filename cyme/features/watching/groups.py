@@ -10,7 +10,8 @@ from cyme.errors import Conflict, NotFound
 from cyme.features.watching.rules import group_changes
 from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
-from cyme.models.groups import GROUP, Group
+from cyme.models.clock import ExpiryClock
+from cyme.models.groups import GROUP, GROUP_KEPT_S, Group
 from cyme.models.policies import policy_name
 from cyme.models.running_workers import RunningWorker, groups_of
 from cyme.store.groups import group_record, stored_groups
@@ -25,11 +26,12 @@ class StoredGroups(UseCases):
     def __init__(self, context: Context, workers: Workers) -> None:
         super().__init__(context)
         self._workers = workers
+        self._expiry = ExpiryClock(self._clock, GROUP_KEPT_S)
 
     def follow(self, app: str, workers: Sequence[RunningWorker]) -> None:
         """Store the groups of an app's workers, and forget those that have long had none."""
-        now = self._clock.wall()
-        changes = group_changes(stored_groups(self._records, app), groups_of(workers, now), now)
+        running = groups_of(workers, self._clock.wall())
+        changes = group_changes(stored_groups(self._records, app), running, self._expiry.now())
         for group in changes.stored:
             self._store(app, group)
         for name in changes.forgotten:

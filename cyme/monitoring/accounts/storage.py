@@ -13,7 +13,7 @@ import msgspec
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
-from cyme.models.clock import Clock
+from cyme.models.clock import Clock, ExpiryClock
 from cyme.monitoring.accounts.record import Account, Accounts
 from cyme.monitoring.accounts.worker_counts import IDLE_WORKER_KEPT_S
 from cyme.store.files import replace_file
@@ -59,13 +59,14 @@ class AccountFile(PeriodicTask):
         super().__init__(self.save, period_s=SAVE_PERIOD_S, what="saving the accounts of tasks")
         self._record = record
         self._path = path
-        self._clock = clock
+        self._expiry = ExpiryClock(clock, kept_s)
         self._kept_s = kept_s
         self._saved_changes = 0
         self._log = RateLimitedLog(logger, clock)
 
     def start(self) -> None:
         try:
+            self._expiry.resume(self._path.stat().st_mtime)
             self._record.adopt(decoded(self._path.read_bytes()))
         except FileNotFoundError:
             pass
@@ -80,9 +81,9 @@ class AccountFile(PeriodicTask):
             self.save()
 
     def save(self) -> None:
-        self._record.forget(self._clock.wall() - self._kept_s)
+        self._record.forget(self._expiry.now() - self._kept_s)
         for account in self._record:
-            account.forget_workers(self._clock.wall() - IDLE_WORKER_KEPT_S)
+            account.forget_workers(self._expiry.now() - IDLE_WORKER_KEPT_S)
         changes = self._record.changes
         if changes == self._saved_changes:
             return

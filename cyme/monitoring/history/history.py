@@ -15,6 +15,7 @@ import sqlite3
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final, TypeVar
@@ -28,7 +29,7 @@ from msgspec import Struct
 from cyme.errors import Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.clock import Clock
+from cyme.models.clock import Clock, ExpiryClock
 from cyme.models.latest import Latest
 from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
 from cyme.monitoring.attempts.attempt import Attempt
@@ -108,6 +109,7 @@ class TaskHistory:
     ) -> None:
         self.writer = writer
         self.clock = clock
+        self.expiry = ExpiryClock(clock, writer.kept_s if writer else 0.0)
         self.sighting = sighting
         self.queues = queues
         self.branch = branch
@@ -147,6 +149,8 @@ class TaskHistory:
 
     def start(self) -> None:
         if self.writer is not None:
+            with suppress(OSError):
+                self.expiry.resume(self.writer.path.stat().st_mtime)
             self._thread = ThreadPool(1)
             self._reader = ThreadPool(1)
             self._writing.start()
@@ -305,6 +309,7 @@ class TaskHistory:
         unlisted = self._unlisted
         self._unlisted = []
         batch = Batch(now=now, runs=runs, spans=spans, handed_over=list(self._removed))
+        batch.expiry_now = self.expiry.now()
         self._removed.clear()
         batch.attempts = list(self._attempts)  # readers find them here until they are written
         if _has_passed(QUEUE_SAMPLE_PERIOD_S, self._queues_at, now):

@@ -41,6 +41,7 @@ class Batch(msgspec.Struct, kw_only=True):
             ends may have been dropped.
         minutes: The figures of the successes that get no row.
         after: The state that it applies to, and ``mark`` the state that it leads to.
+        expiry_now: The time of the ``ExpiryClock``; None from a branch that has none.
     """
 
     now: float
@@ -53,6 +54,7 @@ class Batch(msgspec.Struct, kw_only=True):
     mark: Mark | None = None
     minutes: Sequence[rows.Minute] = ()
     attempts: Sequence[Attempt] = ()
+    expiry_now: float | None = None
 
     def packed(self) -> bytes:
         return zlib.compress(msgspec.msgpack.encode(self), 1)
@@ -85,7 +87,7 @@ def write_original(writer: HistoryWriter, batch: Batch, branch: str, life: str) 
         batch.mark = Mark(volume.mark.serial + 1, life)
         volume = _advance(db, volume, batch)
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance, batch.expiry_now)
     return volume
 
 
@@ -99,7 +101,7 @@ def write_copy(writer: HistoryWriter, batch: Batch) -> Volume:
             raise ValueError("the batch does not follow the last one")
         advanced.append(_advance(db, volume, batch))
 
-    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance)
+    writer.write(batch.tasks, batch.now, batch.queues, batch.runs, advance, batch.expiry_now)
     return advanced[0]
 
 

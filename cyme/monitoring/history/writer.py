@@ -58,6 +58,7 @@ class HistoryWriter:
         queues: Iterable[QueueVitals] | None = None,
         runs: Iterable[Run] = (),
         first: Callable[[sqlite3.Connection], None] = lambda _db: None,
+        expiry_now: float | None = None,
     ) -> None:
         """Write tasks, and remove expired ones.
 
@@ -66,20 +67,23 @@ class HistoryWriter:
             queues: The figures of the queues, passed once a minute.
             runs: The runs that have ended since the last write.
             first: Runs at the beginning of the transaction.
+            expiry_now: The time by which data expires, if that is not ``now``.
 
         Raises:
             sqlite3.Error: Nothing was written. A damaged file has been set aside.
             OSError: The same.
         """
         check_room(self.path.parent)
+        expiry_now = now if expiry_now is None else expiry_now
         with self._transaction(len(tasks)) as db:
             target = max(self.bytes_max, bounds.used_bytes(db) - bounds.STEP_BYTES)
             first(db)
-            self._performance.write(db, runs, now)
+            self._performance.write(db, runs, expiry_now)
             rows.write(db, tasks)
             if queues is not None:
                 self._write_depths(db, now, queues)
-            self._bounds.expire(db, now, self.kept_s, max(bounds.PRUNED_MIN, 2 * len(tasks)))
+            pruned_max = max(bounds.PRUNED_MIN, 2 * len(tasks))
+            self._bounds.expire(db, expiry_now, self.kept_s, pruned_max)
             self._index(db, len(tasks))
             self._bounds.make_room(db, target=target, room=self.bytes_max)
 

@@ -110,3 +110,13 @@ def test_an_id_that_cannot_be_written_is_not_known(tmp_path):
     with pytest.raises(StorageUnavailable):
         cancelled.add({"a": clock.wall()})
     assert "a" not in cancelled
+
+
+def test_a_wrong_date_frees_no_id(file):
+    clock = FakeClock()
+    tasks = opened(file, clock)
+    tasks.add({"old": WALL_S})
+    clock.jump(2 * cancelled_tasks.CANCELLED_RETENTION_S)
+    tasks.expire()
+    tasks.add({"new": clock.wall()})
+    assert "old" in tasks

@@ -28,8 +28,8 @@ QUEUES = (
 class Recorder:
     """A history that hears events as a collector does."""
 
-    def __init__(self, path):
-        self.clock = FakeClock()
+    def __init__(self, path, wall_s=WALL_S):
+        self.clock = FakeClock(wall_s=wall_s)
         self.recents = RecentTasks()
         self.writer = writer(path)
         self.history = TaskHistory(
@@ -189,3 +189,25 @@ def test_a_write_that_sqlite_refuses_holds_up_no_later_one(recorder):
     assert recorder.listed() == {"u2": "SUCCESS"}
     reasons = [each.reason for each in volume_file.spans(recorder.writer.path, 5.0)]
     assert reasons == ["write-refused"]
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_wrong_date_erases_neither_tasks_nor_figures(tmp_path, recorder, is_restarted):
+    recorder.hear("succeeded", name="add")
+    recorder.history.note_run(Run(Series("shop", "add", 0), "u1", WALL_S))
+    recorder.history.write()
+    if is_restarted:
+        recorder.history.stop(5.0)
+        os.utime(recorder.writer.path, (WALL_S, WALL_S))
+        recorder = Recorder(tmp_path, wall_s=WALL_S + 30 * 86_400)
+        recorder.history.start()
+    else:
+        recorder.clock.jump(30 * 86_400)
+    recorder.history.write()
+    assert recorder.listed() == {"u1": "SUCCESS"}
+    with search.reading(recorder.writer.path, 5.0) as db:
+        assert db.execute("SELECT count(*) FROM totals, minutes").fetchone() == (1,)
+    recorder.clock.advance(2 * 86_400)
+    recorder.history.write()
+    assert recorder.listed() == {}
+    recorder.history.stop(5.0)

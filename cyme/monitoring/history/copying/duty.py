@@ -120,7 +120,7 @@ class HistoryCopying:
             self._sender.copy(store.own)
         if store.copies:
             with self.disk.errors_logged():
-                self.disk.run(partial(store.tidy, self._clock.wall()))
+                self.disk.run(partial(store.tidy, self._history.expiry.now()))
 
     def copy_others(self) -> None:
         for key in self.copies.answered():
