@@ -98,6 +98,7 @@ class WorkerProfile(Struct, frozen=True, kw_only=True):
     own_count: OwnCount | None = None
     paused_queues: tuple[str, ...] = ()  # those of its queues that a pause keeps it from
     published_queues: tuple[str, ...] = ()  # those whose tasks reach only a consumer that listens
+    has_broadcast: bool = False  # whether one of its queues has a fanout exchange
 
 
 class Namesakes(NamedTuple):

@@ -174,6 +174,7 @@ class TaskEvent(Struct, frozen=True, gc=False):
     statement: Statement = NO_STATEMENT
     is_repeated: bool = False  # of a receipt: whether a worker has received and parked it before
     shadow: str = ""  # the name that its sender has given this call, if ``name`` is the real one
+    is_broadcast: bool = False  # of a receipt: whether each worker of its queue gets a copy
 
     @property
     def worker_id(self) -> str:

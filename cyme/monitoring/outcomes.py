@@ -150,8 +150,10 @@ class Outcomes:
             TaskEventKind.REVOKED: self._revoked,
         }
 
-    def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
-        """Record an event of a task."""
+    def take(
+        self, task: SeenTask, kind: TaskEventKind, now: float, run: SeenTask | None = None
+    ) -> None:
+        """Record an event of a task. ``run`` is the copy of a broadcast that the event is about."""
         if self.not_run:
             self.not_run.pop(task.uuid, None)
         if self.failed and task.kind is not TaskEventKind.FAILED:
@@ -169,7 +171,7 @@ class Outcomes:
             if task.attempts and _is_cured(task.attempts) and not _is_cured(task.attempts_before):
                 self._of(task.name).cured += 1
         if task.name and (count := self._counters.get(kind)):
-            count(self.by_name.get(task.name) or self._of(task.name), task, now)
+            count(self.by_name.get(task.name) or self._of(task.name), run or task, now)
 
     def take_successes(self, tasks: Sequence[SeenTask], now: float) -> None:
         """Record the receipts, the starts and the successes of tasks that are ``alike``."""

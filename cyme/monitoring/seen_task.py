@@ -30,6 +30,7 @@ from cyme.models.task_events import (
     Try,
 )
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.copies import least_needed_first
 from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic
 from cyme.monitoring.attempts.joining import attempts_of, decisive, with_step
@@ -185,6 +186,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         attempts = self.attempts
         dropped: list[TaskEvent] = []
         if len(attempts) > HEARD_ATTEMPTS_MAX:
+            attempts = least_needed_first(attempts)
             self.past = past_with_first(attempts, self.past)
             dropped = [each for each in attempts[0].events if each.kind is not SENT]
             attempts = attempts[1:]
@@ -244,6 +246,14 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         receipt = attempt.receipt
         ready_at = None if receipt is None or receipt.has_eta else receipt.at
         return attempt.due_at, ready_at, attempt.start.at if attempt.start else None
+
+    def run_of(self, event: TaskEvent) -> SeenTask:
+        """Return the task as the worker of an event has it. That differs only for a broadcast."""
+        attempt = self.attempt_of(event) if self.is_broadcast else None
+        if attempt is None:
+            return self
+        run = SeenTask(*structs.astuple(record_of(attempt.events, [attempt])))
+        return structs.replace(run, name=self.name, queue=self.queue, app=self.app)
 
     def release_of(self, event: TaskEvent) -> str:
         attempt = self.attempt_of(event) if self.attempts else None

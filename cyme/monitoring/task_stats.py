@@ -36,6 +36,7 @@ from cyme.models.task_events import (
     exception_class,
 )
 from cyme.monitoring.attempts.heard import Notice, Topic
+from cyme.monitoring.attempts.plain_broadcasts import PlainBroadcasts
 from cyme.monitoring.heard_workers import WORKERS_MAX, WorkerRecord, WorkerRecords
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.outcomes import Outcomes
@@ -120,6 +121,7 @@ class TaskLedger:
         self.sends: Latest[Send, float] = Latest(SENDS_MAX)
         self.own_events: Latest[tuple[str, str, str], int] = Latest(OWN_EVENTS_MAX)
         self.clocks = WorkerClocks(WORKERS_MAX)
+        self.broadcasts = PlainBroadcasts(self.clocks, WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
@@ -191,8 +193,7 @@ class TaskLedger:
             self.clocks.note_worker(event, now)
             self._take_worker(event, now)
             return None
-        if release := event.statement.release or self._release_of(event):
-            event = structs.replace(event, release=release)
+        event = self._completed(event)
         task = self.recents.take(event)
         if task is not None:
             task.uncounted += (event,)
@@ -203,7 +204,7 @@ class TaskLedger:
             elif len(task.uncounted) == 1:
                 self._unplaced.append((now, task))
             self._series.note(event.kind, now)
-            self.outcomes.take(task, event.kind, now)
+            self.outcomes.take(task, event.kind, now, task.run_of(event))
             if event.kind is not SENT and event.kind not in CONCLUDED:
                 task.heard_at = now
                 self.clocks.note(event.node, event.at, now)
@@ -212,6 +213,14 @@ class TaskLedger:
                 worker.has_lost_task = True
             self._record_activity(task)
         return task
+
+    def _completed(self, event: TaskEvent) -> TaskEvent:
+        """Add to an event what only the earlier events and answers of its worker show."""
+        if release := event.statement.release or self._release_of(event):
+            event = structs.replace(event, release=release)
+        if event.kind is RECEIVED:
+            return self.broadcasts.marked(event, self.recents.find(event.uuid))
+        return event
 
     def _release_of(self, event: TaskEvent) -> str:
         """Return the release in the heartbeats of a worker that states none with its tasks."""

@@ -64,6 +64,11 @@ class WorkerClocks:
         sample = self._beyond_max.get(node) or self._samples.get(node)
         return sample.behind_s if sample else 0.0
 
+    def event_behind_s(self, node: str) -> float:
+        """Return the same for the time of one of its events."""
+        sample = self._samples.get(node)
+        return sample.behind_s if sample else 0.0
+
     def lasting(self) -> dict[str, float]:
         """Return how far the clocks that surely differ are behind, in seconds, by node name."""
         samples = (*self._samples.items(), *self._beyond_max.items())

@@ -37,6 +37,7 @@ def test_a_received_task_names_its_queue_or_broadcast_and_its_group(worker):
     worker.receive("t2", queue="all")
     received = [(it["queue"], it.get("group_id", "")) for it in worker.events.of("task-received")]
     assert received == [("celery", "g"), ("all", "")]
+    assert [it.get("cyme_broadcast") for it in worker.events.of("task-received")] == [None, True]
 
 
 @pytest.mark.parametrize(

@@ -353,6 +353,7 @@ def _profile(
         own_count=own_count(stats, registered),
         paused_queues=paused_queue_names(queues),
         published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
+        has_broadcast=bool(fanout_queue_names(queues)),
     )
 
 

@@ -245,6 +245,7 @@ def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskE
     return msgspec.structs.replace(
         event,
         name=name,
+        is_broadcast=raw.cyme_broadcast,
         shadow=raw.cyme_task and (raw.name or "")[:NAME_CHARS_MAX],
         queue=(raw.queue or "")[:QUEUE_CHARS_MAX],
         url=url_in(_text(raw.kwargs, text)) if name == QUEUED_URL_TASK else "",

@@ -55,6 +55,7 @@ class RawEvent(msgspec.Struct, gc=False):
     cyme_statement: RawStatement | None = None
     cyme_type: str = ""
     cyme_task: str = ""
+    cyme_broadcast: bool = False
     cyme_receipt: str = ""
     cyme_tombstones: tuple[tuple[str, int], ...] = ()
     cyme_state: str = ""

@@ -308,6 +308,7 @@ class UnmanagedWorkers(UseCases):
         for past in self._present(plan):
             if past.answers and past.profile is not None:
                 ledger.note_queues(past.id, past.profile.queues)
+                ledger.broadcasts.note(past.node, has_queue=past.profile.has_broadcast)
                 self._apps.note(key, past.id, past.profile.announcement.app)
                 beats = past.heard is not None and past.heard.beats
                 if DEEP_ADDITION in past.profile.announcement.additions and not beats:

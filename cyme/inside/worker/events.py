@@ -30,7 +30,10 @@ def install(hooks: Hooks) -> None:
         message = request.message
         name = queue_of(hooks.worker.consumer, message)
         # A broadcast has a queue with a new name in every worker, and one alias.
-        fields["queue"] = getattr(hooks.app.amqp.queues.get(name), "alias", None) or name
+        queue = hooks.app.amqp.queues.get(name)
+        fields["queue"] = getattr(queue, "alias", None) or name
+        if queue and queue.auto_delete and getattr(queue.exchange, "type", "") == "fanout":
+            fields["cyme_broadcast"] = True
         if group := request.request_dict.get("group"):
             fields["group_id"] = group
         describe(message, fields)

@@ -2,6 +2,7 @@
 
 * ``states`` has the table of the states and their precedence;
 * ``joining`` turns a set of events into attempts, which ``heard`` describes;
+* ``copies`` has the rule for the attempts of a broadcast, and ``plain_broadcasts`` finds those;
 * ``record`` derives the record of a task from those attempts.
 
 A task's row in the history has only the attempt that sets its state. So every other one is stored

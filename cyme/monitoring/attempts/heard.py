@@ -93,6 +93,11 @@ class HeardAttempt(Struct, gc=False):
         return self.last.kind
 
     @property
+    def is_copy(self) -> bool:
+        """Whether its receipt shows that the task is a broadcast."""
+        return self.receipt is not None and self.receipt.is_broadcast
+
+    @property
     def events(self) -> list[TaskEvent]:
         each = self.sent, self.receipt, self.start, self.end, self.fate, self.returned
         return [event for event in each if event is not None]
@@ -153,6 +158,8 @@ class HeardAttempt(Struct, gc=False):
         """Return the cause of the next attempt if the events prove it."""
         if following is None or self.kind is RETRIED:
             return None  # the state says it
+        if (self.is_copy or following.is_copy) and following.cause is Cause.REDELIVERY:
+            return None  # it runs beside this one
         has_finished = self.kind in {SUCCEEDED, FAILED}
         if following.cause is Cause.RETRY and not has_finished:
             return Cause.RETRY

@@ -31,6 +31,7 @@ from cyme.models.task_events import (
     is_random_id,
 )
 from cyme.monitoring.attempts.attempt import Cause
+from cyme.monitoring.attempts.copies import failed_copy
 from cyme.monitoring.attempts.heard import HeardAttempt, Notice, Topic, moment_on_worker
 from cyme.monitoring.attempts.states import OUTCOMES, RANKS, TABLE
 
@@ -273,6 +274,8 @@ def at_last_message(attempts: Sequence[HeardAttempt]) -> Sequence[HeardAttempt]:
 
 def decisive(attempts: Sequence[HeardAttempt]) -> HeardAttempt:
     """Return the attempt that sets the state of its task. There must be one."""
+    if len(attempts) > 1 and (failure := failed_copy(attempts)):
+        return failure
     rivals = at_last_message(attempts)
     if len(rivals) == 1:
         return rivals[0]

@@ -96,6 +96,7 @@ class TaskRecord(Struct, gc=False):
     plan: str = ""
     outer_group: str = ""
     call: int = 0
+    is_broadcast: bool = False
     followers: tuple[Follower, ...] = ()
     # The attempt that sets its state.
     worker: str = ""
@@ -183,6 +184,7 @@ def _take_call(record: TaskRecord, event: TaskEvent | TaskRecord) -> None:
         record.plan = event.plan
         record.outer_group = event.outer_group
         record.call = event.call
+        record.is_broadcast |= event.is_broadcast
 
 
 def _take_names(record: TaskRecord, attempts: Sequence[HeardAttempt]) -> None:
@@ -268,7 +270,8 @@ def _count(record: TaskRecord, attempts: Sequence[HeardAttempt], past: Past) -> 
             record.starts = each.returned.deaths
     for before, receipt in pairwise(receipts):
         is_beside = receipt.node != before.node and receipt.queue in {"", before.queue}
-        if not is_beside or receipt.at - before.at > BROADCAST_S:
+        is_late = receipt.at - before.at > BROADCAST_S and not receipt.is_broadcast
+        if not is_beside or is_late:
             record.earlier_receipt = before.node, before.at
 
 

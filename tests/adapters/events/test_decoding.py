@@ -400,3 +400,8 @@ def test_the_real_name_of_a_task_takes_the_place_of_its_shadow_name():
 def test_a_heartbeat_says_how_far_its_time_was_moved(timestamp, moved_s):
     (event,) = events_of({"type": "worker-heartbeat", "hostname": "w1", "timestamp": timestamp})
     assert event.moved_s == moved_s
+
+
+def test_a_receipt_says_whether_it_is_a_broadcast():
+    events = events_of(RECEIVED, {**RECEIVED, "cyme_broadcast": True})
+    assert [each.is_broadcast for each in events] == [False, True]
