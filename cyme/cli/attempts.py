@@ -17,7 +17,7 @@ _CAUSES = {
 
 def lines_of(task: TaskDetailsInfo) -> Iterator[str]:
     """Yield the attempts, unless the task's own fields already show its only one."""
-    if not any(each.next_cause for each in task.attempts):
+    if len(task.attempts) <= 1 and not any(each.next_cause for each in task.attempts):
         return
     yield "attempts"
     expected = 1

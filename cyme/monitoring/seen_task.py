@@ -253,7 +253,9 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         if attempt is None:
             return self
         run = SeenTask(*structs.astuple(record_of(attempt.events, [attempt])))
-        return structs.replace(run, name=self.name, queue=self.queue, app=self.app)
+        return structs.replace(
+            run, name=self.name, queue=self.queue, app=self.app, is_broadcast=True
+        )
 
     def release_of(self, event: TaskEvent) -> str:
         attempt = self.attempt_of(event) if self.attempts else None

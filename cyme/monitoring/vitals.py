@@ -207,6 +207,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
             or the time of its retry.
         own_state: The last state that this try has reported itself, and ``progress`` its fields.
         shadow: The name that its sender has given this call. A filter by name finds that too.
+        is_broadcast: Whether it is known that each worker of its queue gets a copy.
     """
 
     uuid: Annotated[str, Field(Kind.ID, "uuid", shown=_LISTS)]
@@ -275,6 +276,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
         str | None, Field(Kind.TEXT, "progress", _OUTCOME, _LISTS, is_for_operators=True)
     ] = None
     shadow: Annotated[str | None, Field(Kind.TEXT, "shadow", _CALL, _LISTS, filter=True)] = None
+    is_broadcast: Annotated[bool, Field(Kind.FLAG, "is_broadcast", _CALL, _ALONE)] = False
 
     @property
     def waited_s(self) -> float | None:

@@ -75,4 +75,6 @@ def _has_message(reported: str, message: str) -> bool:
 
 
 def _written(name: str, message: str) -> str:
+    if message.startswith(f"{name}("):  # as the time limits of Celery write theirs
+        return message
     return f"{name}({message[:READ_CHARS_MAX]!r})"

@@ -114,6 +114,7 @@ class TaskDetailsInfo(SeenTaskInfo):
     cpu_s: float | None
     peak_bytes: int | None
     kept_bytes: int | None
+    is_broadcast: bool
     attempts: Sequence[AttemptInfo]
     are_attempts_whole: bool
     waited_s: float | None

@@ -15,6 +15,7 @@ class Kind(Enum):
 
     TEXT = auto()
     COUNT = auto()
+    FLAG = auto()
     ID = auto()
     MOMENT = auto()  # seconds since 1970 UTC; a reply has a date
     SECONDS = auto()

@@ -269,9 +269,8 @@ def _count(record: TaskRecord, attempts: Sequence[HeardAttempt], past: Past) -> 
             record.deliveries = min(record.deliveries, each.returned.deaths)
             record.starts = each.returned.deaths
     for before, receipt in pairwise(receipts):
-        is_beside = receipt.node != before.node and receipt.queue in {"", before.queue}
-        is_late = receipt.at - before.at > BROADCAST_S and not receipt.is_broadcast
-        if not is_beside or is_late:
+        is_beside = receipt.queue in {"", before.queue} and receipt.at - before.at <= BROADCAST_S
+        if receipt.node == before.node or not (is_beside or record.is_broadcast):
             record.earlier_receipt = before.node, before.at
 
 

@@ -46,12 +46,13 @@ def timeline(task: TaskSighting, records: Iterable[Attempt]) -> list[Attempt]:
     attempts.sort(key=attrgetter("at"))
     for note in sorted(notes, key=attrgetter("at")):
         _add_note(attempts, note)
-    return _with_causes(attempts)
+    return _with_causes(attempts, is_broadcast=task.is_broadcast)
 
 
 def attempts_in(task: TaskSighting) -> Iterator[Attempt]:
     """Yield what a task's row says: the times of its earlier attempts, and its latest one."""
-    for _, started_at, ended_at, state in task.tries:
+    # Times alone do not tell the copies of a broadcast apart, and each has a record.
+    for _, started_at, ended_at, state in () if task.is_broadcast else task.tries:
         has_ended = state in _ENDED
         yield Attempt(
             uuid=task.uuid,
@@ -86,6 +87,8 @@ def _is_near(one: float | None, other: float | None) -> bool:
 
 def _add(attempts: list[Attempt], part: Attempt) -> None:
     for place, known in enumerate(attempts):
+        if known.worker and part.worker and known.worker != part.worker:
+            continue
         has_same_end = known.state == part.state and _is_near(known.ended_at, part.ended_at)
         is_split = _are_halves(known, part) or _are_halves(part, known)
         if has_same_end or is_split or _is_near(known.started_at, part.started_at):
@@ -126,12 +129,14 @@ def _add_note(attempts: list[Attempt], note: Attempt) -> None:
         attempts.sort(key=attrgetter("at"))
 
 
-def _with_causes(attempts: Sequence[Attempt]) -> list[Attempt]:
-    last = len(attempts) - 1
-    return [
-        replace(each, next_cause=_cause(each, is_followed=place < last))
-        for place, each in enumerate(attempts)
-    ]
+def _with_causes(attempts: Sequence[Attempt], *, is_broadcast: bool) -> list[Attempt]:
+    """The copy of a broadcast is followed only by an attempt of its own worker."""
+    caused = []
+    for place, attempt in enumerate(attempts):
+        later = attempts[place + 1 :]
+        is_followed = any(not is_broadcast or each.worker == attempt.worker for each in later)
+        caused.append(replace(attempt, next_cause=_cause(attempt, is_followed=is_followed)))
+    return caused
 
 
 def _cause(attempt: Attempt, *, is_followed: bool) -> Cause | None:

@@ -66,6 +66,7 @@ class _Storage(NamedTuple):
 _STORAGES: Final[Mapping[Kind, _Storage]] = {
     Kind.TEXT: _Storage("TEXT"),
     Kind.COUNT: _Storage("INTEGER", lambda count: count or None),
+    Kind.FLAG: _Storage("INTEGER", lambda flag: flag or None, bool),
     Kind.ID: _Storage("BLOB", lambda uuid: packed_id(uuid) if uuid else None, id_text),
     Kind.MOMENT: _Storage("INTEGER"),  # milliseconds before the moment of the row's position
     Kind.SECONDS: _Storage(

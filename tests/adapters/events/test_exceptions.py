@@ -98,3 +98,9 @@ def test_a_long_message_is_cut():
     shown = of_failure(ResponseError("word " * 10_000))
     assert shown.startswith("ResponseError('word word ")
     assert len(shown) < READ_CHARS_MAX + 10
+
+
+def test_a_message_that_is_a_repr_is_not_written_twice():
+    text = "Traceback:\n  File\nbilliard.exceptions.TimeLimitExceeded: TimeLimitExceeded(1,)\n"
+    raw = RawEvent("task-failed", exception="ExceptionWithTraceback()", traceback=text)
+    assert exception_of(raw) == "TimeLimitExceeded(1,)"

@@ -38,6 +38,7 @@ def test_a_task_is_found_as_it_was_written(tmp_path):
         parent="not a uuid",
         args="(1,)",
         kwargs="{}",
+        is_broadcast=True,
     )
     writer(tmp_path).write([failed, task(2, uuid="ABC", queue=None, app=None, instance=None)], NOW)
     known = search.find(tmp_path / "tasks.sqlite", [failed.uuid, "ABC", "abc"], 5.0)

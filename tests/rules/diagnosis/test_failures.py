@@ -89,3 +89,16 @@ def test_a_new_error_of_a_release_is_a_note_from_its_second_time():
     assert broker.run("....F", after_s=2.0).diagnosis(of_names=deployed).notes == (
         "mail raised KeyError() in 2 of 10 runs of release 7 (before: 0 of 200)",
     )
+
+
+def test_a_broadcast_that_has_always_failed_on_one_worker_is_a_finding():
+    broker = Broker()
+    for number in range(5):
+        assert broker.reason() == ""
+        uuid = broker.add_event("received", is_broadcast=True)
+        broker.add_event("received", uuid, on="w2", is_broadcast=True)
+        broker.add_event("failed", uuid, on="w2", exception="KeyError()")
+        broker.add_event("succeeded", uuid, runtime_s=0.1 + number)
+    assert broker.reason() == "The broadcast mail fails on w2: KeyError()."
+    broker.now += 3600
+    assert broker.reason() == ""

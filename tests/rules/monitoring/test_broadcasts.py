@@ -1,6 +1,7 @@
 """Each copy of a broadcast is a run of its own, so no success mends the failure of another."""
 
 import random
+from itertools import chain
 
 import pytest
 
@@ -45,7 +46,7 @@ def test_one_failed_copy_sets_the_state_in_any_order(workers, seed):
 
 
 def test_a_broadcast_without_a_failure_has_succeeded_and_not_twice():
-    task = after(*copy("a", "succeeded"), *copy("b", "succeeded", 60))
+    task = after(*plain("a", "succeeded"), *copy("b", "succeeded", 60, queue="all"))
     assert (task.state, task.earlier_receipt) == ("SUCCESS", None)
 
 
@@ -54,10 +55,15 @@ def test_the_next_broadcast_with_the_same_id_mends_a_failure():
     assert after(*first, *copy("b", "succeeded", 9)).state == "SUCCESS"
 
 
-def test_each_copy_is_an_attempt_and_none_is_called_a_redelivery():
-    attempts = story(*copy("a", "failed"), *copy("b", "succeeded", 1.1))
-    assert [(each.worker, each.state) for each in attempts] == [("a", "FAILURE"), ("b", "SUCCESS")]
-    assert attempts[0].next_cause != "redelivery"
+def test_copies_that_begin_at_once_are_attempts_of_their_own_and_none_follows_another():
+    ends = {"a": "succeeded", "b": "failed", "c": "succeeded"}
+    copies = [copy(node, end, 1 + ord(node) / 1e6) for node, end in ends.items()]
+    attempts = story(*chain(*zip(*copies, strict=True)))
+    assert [(it.worker, it.state, it.exception, it.next_cause) for it in attempts] == [
+        ("a", "SUCCESS", None, None),
+        ("b", "FAILURE", "OSError()", None),
+        ("c", "SUCCESS", None, None),
+    ]
 
 
 def test_each_copy_counts_for_its_own_worker():

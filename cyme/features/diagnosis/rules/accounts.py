@@ -225,6 +225,8 @@ def _grouped(facts: Facts, tasks: Iterable[SeenTask]) -> defaultdict[str, list[S
     by_id = {each.model.id: each.queues for each in facts.workers if each.model.id}
     grouped: defaultdict[str, list[SeenTask]] = defaultdict(list)
     for task in tasks:
+        if task.is_broadcast and task.queue not in queue_names:
+            continue  # it has come through a queue of its worker alone
         own = by_id.get(task.worker_id) or consumed.get(task.worker)  # a namesake has other queues
         own = own or consumed.get(task.worker.partition("@")[0], queue_names)
         # The queue of an event may be a routing key that names no queue.

@@ -45,6 +45,9 @@ NAMED_PART: Final = 0.1
 #: The first burst of an error raises an alert if no run has succeeded for this many seconds.
 UNRELIEVED_S: Final = 300.0
 
+#: A broadcast fails on a worker if so many of its copies have failed there in a row.
+COPIES_MIN: Final = 5
+
 #: These errors describe the process that raises them, so they need no comparison with other
 #: workers. It has used up its file descriptors or threads, or keeps a dead connection.
 _OF_PROCESS: Final = re.compile(
@@ -100,6 +103,28 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
         change = change_points.fails_more(record, key, now, rise=0.0)
         if change and (finding := _of_one_worker(name, change)):
             yield finding
+    yield from _of_copies(facts, name)
+
+
+def _of_copies(facts: Facts, name: NameFacts) -> Iterator[Finding]:
+    """Yield the workers on which each copy of a broadcast fails, even if it always has."""
+    last = name.outcomes.last
+    if last is None or not last.is_broadcast or facts.age(name.outcomes.failed_at) >= LATELY_S:
+        return
+    failing = [it for it in name.runs if it.runs_s[-COPIES_MIN:].count(FAILED) == COPIES_MIN]
+    if 0 < len(failing) < len(name.runs):
+        workers = sorted({each.worker for each in failing})
+        yield Finding(
+            cause=Cause.WORKER_DIFFERS,
+            app=name.app,
+            name=name.name,
+            reason=f"The broadcast {name.name} fails on {listed(workers)}: {last.exception}.",
+            evidence=(Evidence(f"its last {COPIES_MIN} copies have failed there"),),
+            remedy=Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=last.uuid),
+            advice="The copies on the other workers do not make up for these.",
+            instances=tuple(workers) if name.app else (),
+            may_pass=True,
+        )
 
 
 def _change_points(

@@ -230,3 +230,11 @@ def test_overlap_is_advised_for_a_schedule_whose_runs_take_slots(
     known = facts(build("w1", active(5), reserved()), periodic=frozenset({periodic}))
     advice = piles.with_schedule(known, finding(cause, name="mail")).advice
     assert ("overlap=skip" in advice) is is_advised
+
+
+@pytest.mark.parametrize(("is_broadcast", "failed"), [(False, 1), (True, 0)])
+def test_a_broadcast_counts_for_no_other_queue_of_its_worker(is_broadcast, failed):
+    assert (
+        len(progress_of([task("failed", queue="", heard=1, is_broadcast=is_broadcast)]).failed)
+        == failed
+    )
