@@ -96,6 +96,7 @@ class TaskRecord(Struct, gc=False):
     plan: str = ""
     outer_group: str = ""
     call: int = 0
+    is_broadcast: bool = False
     followers: tuple[Follower, ...] = ()
     # The attempt that sets its state.
     worker: str = ""
@@ -183,6 +184,7 @@ def _take_call(record: TaskRecord, event: TaskEvent | TaskRecord) -> None:
         record.plan = event.plan
         record.outer_group = event.outer_group
         record.call = event.call
+        record.is_broadcast |= event.is_broadcast
 
 
 def _take_names(record: TaskRecord, attempts: Sequence[HeardAttempt]) -> None:
@@ -267,8 +269,8 @@ def _count(record: TaskRecord, attempts: Sequence[HeardAttempt], past: Past) -> 
             record.deliveries = min(record.deliveries, each.returned.deaths)
             record.starts = each.returned.deaths
     for before, receipt in pairwise(receipts):
-        is_beside = receipt.node != before.node and receipt.queue in {"", before.queue}
-        if not is_beside or receipt.at - before.at > BROADCAST_S:
+        is_beside = receipt.queue in {"", before.queue} and receipt.at - before.at <= BROADCAST_S
+        if receipt.node == before.node or not (is_beside or record.is_broadcast):
             record.earlier_receipt = before.node, before.at
 
 
