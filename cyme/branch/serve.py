@@ -26,6 +26,7 @@ from cyme.branch.systemd import ServiceManager
 from cyme.branch.watched import keep_application
 from cyme.branch.wiring import Apply, start_branch
 from cyme.brokers.connection.compression import limit_decompression
+from cyme.brokers.connection.redis_layouts import learn_layouts
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
 from cyme.greenlets.closing import close_directories_at_once
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
@@ -57,6 +58,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     logs.log_failures_of_greenlets(gevent.get_hub())
     close_directories_at_once()
     limit_decompression()
+    if loaded.settings.watch:
+        learn_layouts()
     daemon.share_one_heap()
     forget_secrets()
     signals = Signals(is_for_good=stops_workers(loaded.settings))

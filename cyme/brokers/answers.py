@@ -21,6 +21,7 @@ from cyme.models.inspection import (
     OwnCount,
     WorkerAnswer,
 )
+from cyme.models.priorities import Layout, layout_in
 from cyme.models.running_workers import Announcement, release_name
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,
@@ -181,6 +182,14 @@ def _disabled_additions(stats: object) -> tuple[str, ...]:
 def slots(stats: object) -> int | None:
     """Return the concurrency in an answer to ``stats``; None if it has none."""
     return number_in(stats, "pool", "max-concurrency") or None
+
+
+def layout(stats: object) -> Layout | None:
+    """Return how a worker names the lists of Redis, from its answer to ``stats``."""
+    match stats:
+        case {"broker": {"transport_options": options}}:
+            return layout_in(options)
+    return None
 
 
 def pool_name(stats: object) -> str:

@@ -39,6 +39,7 @@ class QueueStatus(Struct, frozen=True, kw_only=True):
             UTC; None if the queue is empty or the time is unknown.
         error: Why the broker reports no status, in words; otherwise empty.
         hidden: How many more messages it has, which are taken or delayed; None if unknown.
+        depth_doubt: Why more messages than ``depth`` may wait, in words; otherwise empty.
     """
 
     depth: int | None = None
@@ -47,6 +48,7 @@ class QueueStatus(Struct, frozen=True, kw_only=True):
     error: str = ""
     hidden: int | None = None
     error_kind: FailureKind = FailureKind.UNKNOWN
+    depth_doubt: str = ""
 
     @classmethod
     def of(cls, depth: int | str | None, hidden: int | None = None) -> QueueStatus:

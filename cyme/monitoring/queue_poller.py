@@ -253,6 +253,7 @@ class BrokerQueuePoller(PeriodicTask):
             polled.row = replace(
                 row,
                 depth=observed.depth,
+                depth_doubt=observed.depth_doubt,
                 reserved=held,
                 hidden=observed.hidden,
                 is_growing=polled.history.is_growing(),

@@ -76,7 +76,8 @@ class QueuePollers:
         rows: list[QueueVitals] = []
         size = 0
         for row in chain.from_iterable(each.rows() for each in self.by_access.values()):
-            size += _ROW_BYTES + sum(map(len, (row.app, row.name, row.broker, row.error)))
+            texts = (row.app, row.name, row.broker, row.error, row.depth_doubt)
+            size += _ROW_BYTES + sum(map(len, texts))
             if size > BYTES_MAX:
                 break
             rows.append(row)

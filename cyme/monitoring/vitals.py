@@ -107,6 +107,7 @@ class QueueVitals(Struct, frozen=True, kw_only=True):
         is_missing: Whether the reason is that the broker does not have the queue yet.
         is_relayed: Whether its broker is relayed. The figures are then those of its app alone, and
             ``consumers`` lacks the workers that Cyme did not start.
+        depth_doubt: Why more messages than ``depth`` may wait; empty if the depth is complete.
     """
 
     app: str
@@ -126,6 +127,7 @@ class QueueVitals(Struct, frozen=True, kw_only=True):
     is_missing: bool = False
     error_kind: FailureKind = FailureKind.UNKNOWN
     rates_max: tuple[float, float] | None = None
+    depth_doubt: str = ""
 
     def place(self, broker: str) -> str:
         """Return a name of its broker. If that is relayed, each app has its own queues and name."""

@@ -108,7 +108,8 @@ const FRESH_S = 7;
 /** Returns how many tasks wait, in a queue and at its workers. */
 export function waitingText(/** @type {QueueUsage} */ usage) {
   const age = usage?.age_s > FRESH_S ? ` (${duration(usage.age_s)} ago)` : "";
-  return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
+  const atLeast = usage?.depth_doubt ? "≥ " : "";
+  return atLeast + count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
 }
 
 /** Returns a clause about a queue without known consumers. A relayed broker hides workers that Cyme did not start. */

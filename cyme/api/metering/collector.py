@@ -233,17 +233,20 @@ def _of_queues(
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
     reserved: Counter[tuple[object, ...]] = Counter()
+    doubted: Counter[tuple[object, ...]] = Counter()
     looks: dict[tuple[object, ...], float] = {}
     ages: dict[tuple[object, ...], float] = {}
     for number, (own_labels, row) in enumerate(by_labels.items()):
         labels = own_labels if number < QUEUES_MAX else (OTHER, OTHER)
         lengths[labels] += row.depth or 0
         reserved[labels] += row.reserved or 0
+        doubted[labels] |= bool(row.depth_doubt)
         looks[labels] = max(row.age_s or 0.0, looks.get(labels, 0.0))
         consumers[labels] += row.consumers or 0
         if row.oldest_s is not None:
             ages[labels] = max(row.oldest_s, ages.get(labels, 0.0))
     yield _family("celery_queue_length", lengths.items())
+    yield _family("cyme_queue_length_incomplete", (+doubted).items())
     yield _family("cyme_queue_reserved", reserved.items())
     yield _family("cyme_queue_waiting", [(at, lengths[at] + reserved[at]) for at in lengths])
     yield _family("cyme_queue_figures_age_seconds", looks.items())

@@ -124,6 +124,11 @@ _DATABASE: Final = (
 _QUEUES: Final = (
     _gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
     _gauge(
+        "cyme_queue_length_incomplete",
+        "1 for a queue in which more messages may wait than its length shows",
+        *("queue_name", "broker"),
+    ),
+    _gauge(
         "cyme_queue_reserved",
         "Tasks of a queue that workers have reserved and not started",
         *("queue_name", "broker"),

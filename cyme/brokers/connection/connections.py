@@ -25,6 +25,7 @@ from kombu.transport import virtual
 from cyme.brokers.connection.calls import is_login_refused, unavailable
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import for_hosted_servers
+from cyme.brokers.connection.redis_layouts import Layouts, layouts_of
 from cyme.brokers.urls import settled, with_absolute_paths
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.latest import Latest
@@ -61,6 +62,7 @@ class _Connection(Connection):  # type: ignore[misc] # kombu has no types
     """Kombu makes a new transport for each host of a list, so its changes belong here."""
 
     given_url = ""
+    layouts: Layouts | None = None
 
     def create_transport(self) -> Any:
         transport = super().create_transport()
@@ -122,6 +124,7 @@ def connection_to(
     except ImportError as exc:  # kombu needs a library for this kind of broker
         raise unavailable(broker.url, exc) from exc
     connection.given_url = given_url
+    connection.layouts = layouts_of(broker)
     if isinstance(connection.transport, virtual.Transport):
         # By default, all connections of a process share their declarations forever.
         connection.transport.state = virtual.BrokerState()

@@ -4,7 +4,8 @@ Laws:
 
 * a channel has one socket, so a server that refuses new clients still serves it;
 * many messages take no more round trips than one, whether they are sent or read;
-* a server that refuses ``CLIENT`` only leaves the connection without a name.
+* a server that refuses ``CLIENT`` only leaves the connection without a name;
+* in a watch, a channel writes to the keys that the workers read (``redis_layouts``).
 """
 
 from __future__ import annotations
@@ -19,8 +20,9 @@ from typing import Any
 import redis
 from kombu.utils.json import loads
 
-from cyme.brokers.connection.redis_lists import lists_of
+from cyme.brokers.connection.redis_layouts import Layouts, lists_of
 from cyme.brokers.connection.redis_pauses import PatientConnection
+from cyme.models.priorities import Layout, layout_in
 
 #: A blocking read lasts at most and at least this many seconds. Redis takes 0 for no limit.
 BLOCKING_READ_TIMEOUT_S = 1
@@ -47,6 +49,27 @@ class _HostedChannel:
     async_pool: Any
     connection: Any
     _pipeline: Any = None
+    _separator: str | None = None  # that of the transport options
+
+    def __init__(self, connection: Any, **options: Any) -> None:
+        self.layouts: Layouts | None = connection.client.layouts
+        self.own_layout = layout_in(connection.client.transport_options) or Layout()
+        super().__init__(connection, **options)  # type: ignore[call-arg]
+
+    @property
+    def sep(self) -> str:
+        """Kombu splits bindings at it. A binding with another one would break the application."""
+        learned = self.layouts.separator if self.layouts else None
+        return self._separator or learned or self.own_layout.separator
+
+    @sep.setter
+    def sep(self, separator: str) -> None:
+        self._separator = separator
+
+    def _q_for_pri(self, queue: str, priority: int) -> str:
+        if self.layouts is None:
+            return str(super()._q_for_pri(queue, priority))  # type: ignore[misc]
+        return self.layouts.for_sending(queue, self.own_layout).list_for(queue, priority).name
 
     @property
     def pool(self) -> Any:

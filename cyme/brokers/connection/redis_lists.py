@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Any, Final
 
-from cyme.worker_protocol.sessions.store import list_key
-
 #: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
+
+#: Tasks wait for a limit in lists with this in their names.
+OF_LIMITS: Final = "cyme.limit."
 
 #: ``EXISTS`` rules out empty lists in groups of these sizes, one size after the other.
 _GROUP_SIZES: Final = (1000, 20)
@@ -28,11 +29,6 @@ OLDEST_SCRIPT: Final = f"""
 local bytes = redis.pcall('MEMORY', 'USAGE', KEYS[1])
 if type(bytes) == 'number' and bytes > ARGV[2] * redis.call('LLEN', KEYS[1]) then return {{''}} end
 {READ_SCRIPT}"""
-
-
-def lists_of(channel: Any, queue: str) -> list[str]:
-    """Return the keys of a queue's lists, one for each step of priority."""
-    return [list_key(channel, queue, step) for step in channel.priority_steps]
 
 
 def filled_lists(client: Any, keys: Sequence[str]) -> dict[str, Any]:

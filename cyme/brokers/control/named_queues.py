@@ -8,16 +8,14 @@ from typing import Any, Final
 import redis
 from amqp.exceptions import ChannelError
 
+from cyme.brokers.connection.redis_layouts import BINDINGS, Layouts
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DEFAULT_QUEUE
 from cyme.models.records import Broker
 
-#: Limits on the scans, the keys of each scan, and the exchanges and queues that are read.
+#: Limits on the commands of the scan in one call, and on the exchanges and queues that are read.
 _SCANS_MAX: Final = 100
-_KEYS_AT_ONCE: Final = 1_000
 _NAMED_MAX: Final = 100
-
-_BINDINGS: Final = "_kombu.binding."
 
 #: The queues that each worker or monitor has for itself, which a killed one leaves behind.
 _PRIVATE_PREFIXES: Final = ("bcast.", "celeryev.")
@@ -37,29 +35,14 @@ def named_queues(channel: Any, broker: Broker) -> set[str]:
 
 def _bound_on_redis(channel: Any, broker: Broker) -> set[str]:
     client: Any = redis.Redis(connection_pool=channel.pool)
-    prefix = f"{channel.global_keyprefix or ''}{_BINDINGS}"
-    names = set[str]()
-    with suppress(redis.ResponseError):  # this user may not ask
-        for key in _keys_with(client, prefix):
-            exchange = key.removeprefix(prefix)
-            if exchange == broker.options.event_exchange or exchange.endswith(".pidbox"):
-                continue
-            # A binding is a routing key, a pattern and a queue.
-            bindings = (it.decode(errors="replace") for it in client.srandmember(key, _NAMED_MAX))
-            names.update(each.rpartition(channel.sep)[2] for each in bindings)
-    return {name for name in names if not _is_private(name)}
-
-
-def _keys_with(client: Any, prefix: str) -> list[str]:
-    cursor = 0
-    keys = list[str]()
-    for _ in range(_SCANS_MAX):
-        # A key prefix may have the special characters of a pattern, so it is compared afterwards.
-        cursor, batch = client.scan(cursor, f"*{_BINDINGS}*", count=_KEYS_AT_ONCE)
-        keys += (each.decode(errors="replace") for each in batch)
-        if not cursor:
-            break
-    return [each for each in keys if each.startswith(prefix)][:_NAMED_MAX]
+    prefix = channel.global_keyprefix or ""
+    layouts = channel.layouts or Layouts(prefix, broker.options.control_exchange)
+    layouts.bindings.advance(client, _SCANS_MAX)
+    exchanges = {key.removeprefix(prefix + BINDINGS) for key in layouts.bindings.keys}
+    exchanges.discard(broker.options.event_exchange)
+    of_tasks = sorted(each for each in exchanges if not each.endswith(".pidbox"))
+    bindings = layouts.read_bindings(client, {DEFAULT_QUEUE, *of_tasks[:_NAMED_MAX]})
+    return {each.queue for each in bindings if not _is_private(each.queue)}
 
 
 def _is_private(name: str) -> bool:

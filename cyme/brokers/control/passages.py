@@ -15,7 +15,7 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave
-from cyme.brokers.connection.redis_lists import lists_of
+from cyme.brokers.connection.redis_layouts import lists_of
 from cyme.models.records import Broker
 
 #: Redis has this long to answer, in seconds.

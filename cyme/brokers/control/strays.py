@@ -7,7 +7,6 @@ prefix of keys. Looking changes nothing and takes no message.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any, Final
@@ -21,10 +20,12 @@ from cyme.brokers.connection.connections import (
     connect,
     temporary_connection,
 )
-from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
+from cyme.brokers.connection.redis_layouts import lists_of
+from cyme.brokers.connection.redis_lists import OF_LIMITS, filled_lists, oldest_messages
 from cyme.brokers.control.signs import KEY_PREFIX, has_amqp_sign
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import WATCH_SIGN, StrayQueue, StraySearch
+from cyme.models.priorities import KOMBU_SEPARATOR, USUAL_SEPARATORS, list_named, was_filed_in
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName
 from cyme.values import replace
@@ -43,12 +44,6 @@ _USUAL_DATABASES: Final = (0, 1, 2, 3)
 _DEFAULT_HOST: Final = "/"
 
 _WATCH_KEY: Final = KEY_PREFIX + WATCH_SIGN
-
-#: Tasks wait for a limit in lists with this in their names.
-_OF_LIMITS: Final = "cyme.limit."
-
-#: A list of a priority, with kombu's own separator or with that of Celery's documentation.
-_PRIORITY: Final = re.compile(r"(?P<queue>.+)(?P<sep>\x06\x16|:)(?P<step>\d)")
 
 
 def strays(
@@ -105,17 +100,16 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
     prefix = channel.global_keyprefix or ""
     # Each worker binds a queue to the exchange of remote control.
     binding = f"_kombu.binding.{broker.options.control_exchange}.pidbox"
-    for key in _lists(client):
-        if (queue := _of_other_priority(channel, key, search)) is not None:
-            stray = _read(client, key, queue, f"the priority list {key!r}", has_workers=False)
-            if stray.task:
-                yield replace(stray, is_priority=True)
+    for key in dict.fromkeys([*_unread_lists(channel, client, search), *_lists(client)]):
+        name = _without_priority(channel, client, key, search)
+        if name.startswith(prefix) and (queue := name.removeprefix(prefix)) in search.known:
+            if name != key and not _may_be_read(channel, queue, key):
+                stray = _read(client, key, queue, f"the priority list {key!r}", has_workers=False)
+                if stray.task:
+                    yield replace(stray, is_priority=True)
             continue
-        name = key.partition(channel.sep)[0]  # the rest is a priority
-        if name.startswith(prefix) and name.removeprefix(prefix) in search.known:
-            continue
-        queue = next((each for each in search.queues if _is_prefixed(name, each)), None)
-        if queue is not None:
+        queue = next((each for each in search.queues if _is_prefixed(name, each)), "")
+        if queue:
             other = name.removesuffix(queue)
             has_workers = any(client.exists(other + it) for it in (binding, _WATCH_KEY))
             yield _read(client, key, queue, f"keys with the prefix {other!r}", has_workers)
@@ -144,15 +138,31 @@ def other_mailboxes(channel: Any, broker: Broker) -> list[MailboxName]:
     return sorted(each for each in names - {own} if not each.exchange.startswith("reply."))
 
 
-def _of_other_priority(channel: Any, key: str, search: StraySearch) -> str | None:
-    """Return the queue of a list that a sender with other ``priority_steps`` or ``sep`` fills."""
+def _unread_lists(channel: Any, client: Any, search: StraySearch) -> list[str]:
+    """Return the lists that a watch has found and that no worker reads. A scan may miss them."""
+    keys = set[str]()
+    for queue in search.queues:
+        keys |= {*lists_of(channel, queue, with_unread=True)} - {*lists_of(channel, queue)}
+    return sorted(key for key, it in filled_lists(client, list(keys)).items() if type(it) is int)
+
+
+def _without_priority(channel: Any, client: Any, key: str, search: StraySearch) -> str:
+    """Return the key of the queue that a list belongs to."""
     prefix = channel.global_keyprefix or ""
     name = key.removeprefix(prefix)
-    match = _PRIORITY.fullmatch(name) if key.startswith(prefix) else None
-    if match is None or name in search.known or match["queue"] not in search.known:
-        return None
-    is_read = match["sep"] == channel.sep and int(match["step"]) in channel.priority_steps
-    return None if is_read else match["queue"]
+    if name in search.known or (candidate := list_named(name)) is None:
+        return key
+    is_usual = candidate.separator in USUAL_SEPARATORS and candidate.queue in search.known
+    is_stated = candidate.separator in {KOMBU_SEPARATOR, channel.own_layout.separator}
+    if is_usual or is_stated or was_filed_in(_oldest(client, key), candidate):
+        return key.removesuffix(name) + candidate.queue
+    return key
+
+
+def _may_be_read(channel: Any, queue: str, key: str) -> bool:
+    """A watch cannot tell which lists the workers of a queue read, until one of them says so."""
+    is_unknown = channel.layouts is not None and not channel.layouts.read_by_workers(queue)
+    return is_unknown or key in lists_of(channel, queue)
 
 
 def _in_databases(
@@ -201,13 +211,17 @@ def _read(client: Any, key: str, queue: str, location: str, has_workers: bool) -
         name=queue,
         location=location,
         depth=int(client.llen(key)),
-        task=_task_in(oldest_messages(client, [key]).get(key)),
+        task=_task_in(_oldest(client, key)),
         has_workers=has_workers,
         idle_s=idle_s,
     )
 
 
-def _task_in(message: bytes | None) -> str:
+def _oldest(client: Any, key: str) -> bytes:
+    return oldest_messages(client, [key]).get(key, b"")
+
+
+def _task_in(message: bytes) -> str:
     """Return the name of the task in a message; empty if it is none, or too large to be read."""
     if message:
         with suppress(ValueError, RecursionError):
@@ -230,7 +244,7 @@ def _lists(client: Any) -> list[str]:
 
 
 def _may_be_queue(key: str) -> bool:
-    return not (key.endswith(".pidbox") or _OF_LIMITS in key or is_inbox(key))
+    return not (key.endswith(".pidbox") or OF_LIMITS in key or is_inbox(key))
 
 
 def _is_prefixed(key: str, queue: str) -> bool:

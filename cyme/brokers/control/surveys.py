@@ -21,6 +21,7 @@ from cyme.brokers.answers import (
     fanout_queue_names,
     held_tasks,
     lasting_queue_names,
+    layout,
     missing_additions,
     own_count,
     paused_queue_names,
@@ -37,6 +38,7 @@ from cyme.brokers.connection.connections import (
     take_in,
     temporary_connection,
 )
+from cyme.brokers.connection.redis_layouts import layouts_of
 from cyme.brokers.connection.serializers import (
     DecoderOf,
     Serialize,
@@ -191,6 +193,7 @@ class CelerySurveys:
     ) -> Mapping[str, WorkerProfile]:
         queues, stats, registered, active = commands = questions(_PROFILE, nodes)
         self._ask(broker, commands, timeout_s)
+        _note_layouts(broker, queues.answers, stats.answers)
         return {
             node: _profile(
                 broker,
@@ -329,6 +332,15 @@ class CelerySurveys:
         finally:
             if self._kept.get(broker) is not mailbox:
                 mailbox.close(CLOSE_TIMEOUT_S)
+
+
+def _note_layouts(
+    broker: Broker, queues: Mapping[str, object], stats: Mapping[str, object]
+) -> None:
+    if (layouts := layouts_of(broker)) is not None:
+        for node, answer in stats.items():
+            if stated := layout(answer):
+                layouts.note_worker(lasting_queue_names(queues.get(node)), stated)
 
 
 def _profile(

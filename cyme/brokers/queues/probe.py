@@ -30,7 +30,7 @@ from cyme.brokers.connection.storage import (
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.queues.copy_queues import CopyQueues
 from cyme.brokers.queues.policies import PolicyCheck
-from cyme.brokers.queues.readers import statuses, waiting_tasks
+from cyme.brokers.queues.readers import purge_lists, statuses, waiting_tasks
 from cyme.errors import Conflict, NotSupported
 from cyme.models.broker import RABBITMQ, REDIS, BrokerStorage, PolicyLoss
 from cyme.models.records import Broker
@@ -70,6 +70,8 @@ class KombuProbe:
             observed = statuses(channel, self._broker.kind, [queue], deadline)[queue]
             if not observed.may_purge(queue, count_max):
                 return 0
+            if self._broker.kind is REDIS:
+                return purge_lists(channel, queue)
             try:
                 return int(channel.queue_purge(queue))
             except ChannelError as exc:

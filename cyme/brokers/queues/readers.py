@@ -17,11 +17,11 @@ import redis
 from amqp.exceptions import ChannelError, NotFound
 
 from cyme.brokers.connection.calls import kind_of
+from cyme.brokers.connection.redis_layouts import learn, lists_of
 from cyme.brokers.connection.redis_lists import (
     MESSAGE_BYTES_MAX,
     READ_SCRIPT,
     filled_lists,
-    lists_of,
     oldest_messages,
 )
 from cyme.brokers.interfaces import MISSING, QueueStatus
@@ -106,6 +106,7 @@ def _lists(
     client: Any, channel: Any, queues: Sequence[str], large: dict[str, float]
 ) -> Iterator[tuple[str, QueueStatus]]:
     """Read the lists of queues. Each priority has a list, whose last message is the oldest."""
+    doubts = learn(channel, queues)
     keys = {queue: lists_of(channel, queue) for queue in queues}
     filled = filled_lists(client, [key for own in keys.values() for key in own])
     messages = oldest_messages(client, [key for key in filled if key not in large])
@@ -123,7 +124,8 @@ def _lists(
         oldest_at = (
             min(known_moments) if known_moments and len(known_moments) == len(moments) else None
         )
-        yield queue, QueueStatus(depth=sum(lengths), oldest_at=oldest_at)
+        doubt = doubts.get(queue, "")
+        yield queue, QueueStatus(depth=sum(lengths), oldest_at=oldest_at, depth_doubt=doubt)
 
 
 def sent_at(headers: Mapping[str, Any]) -> float | None:
@@ -151,14 +153,24 @@ def _by_size(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
 def waiting_tasks(channel: Any, queue: str, count: int) -> Sequence[WaitingTask]:
     """Return the first tasks of a queue on Redis, in the order in which workers take them."""
     tasks: list[WaitingTask] = []
-    for step in channel.priority_steps:
-        key = channel._q_for_pri(queue, step)  # noqa: SLF001 - as kombu's own _size
+    learn(channel, [queue])
+    for key in lists_of(channel, queue):
         left = count - len(tasks)
         if left <= 0:
             break
-        messages = evaluate(channel, READ_SCRIPT, [key], left, MESSAGE_BYTES_MAX)
+        name = key.removeprefix(channel.global_keyprefix or "")
+        messages = evaluate(channel, READ_SCRIPT, [name], left, MESSAGE_BYTES_MAX)
         tasks += (waiting_task(*headers_and_properties(each)) for each in reversed(messages))
     return tasks
+
+
+def purge_lists(channel: Any, queue: str) -> int:
+    """Delete the lists that make up the depth of a queue on Redis, and count their messages."""
+    keys = lists_of(channel, queue)
+    with redis.Redis(connection_pool=channel.pool).pipeline() as transaction:
+        for key in keys:
+            transaction.llen(key).delete(key)
+        return sum(transaction.execute()[::2])
 
 
 def waiting_task(headers: Mapping[str, Any], properties: Mapping[str, Any]) -> WaitingTask:

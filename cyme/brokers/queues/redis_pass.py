@@ -12,6 +12,8 @@ from typing import Any
 import redis
 from kombu import Connection
 
+from cyme.brokers.connection.redis_layouts import learn, lists_of
+from cyme.brokers.connection.redis_lists import OF_LIMITS
 from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
 from cyme.models.open_tasks import OpenTask
 
@@ -32,10 +34,11 @@ class RedisReader:
     def read(self) -> Iterator[OpenTask | None]:
         # Messages move both ways between the hash and the lists, so the hash is read twice.
         yield from self._taken()
+        yield from self._learn()
         lists = [
-            (queue, self._prefix + self._channel._q_for_pri(queue, step))  # noqa: SLF001 - as kombu
+            (queue, key)
             for queue in self._queues
-            for step in self._channel.priority_steps
+            for key in lists_of(self._channel, queue, with_unread=True)
         ]
         # A limit may have thousands of lines, and most of their lists are empty.
         for part in (lists[at : at + PAGE] for at in range(0, len(lists), PAGE)):
@@ -50,6 +53,15 @@ class RedisReader:
 
     def give_back(self) -> Iterator[None]:
         return iter(())  # no message was taken
+
+    def _learn(self) -> Iterator[None]:
+        queues = [each for each in self._queues if OF_LIMITS not in each]  # a line has one list
+        for at in range(0, len(queues), PAGE):
+            for queue, doubt in learn(self._channel, queues[at : at + PAGE]).items():
+                # This pass also reads the lists that the workers do not read.
+                if not self._channel.layouts.read_by_workers(queue):
+                    self.unreadable[queue] = f"The queue {queue} may have more messages: {doubt}."
+            yield None
 
     def _waiting(self, queue: str, key: str) -> Iterator[OpenTask | None]:
         """Yield the tasks of a list, the oldest first.

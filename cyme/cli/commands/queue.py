@@ -339,7 +339,10 @@ def peek(
     if all_stages or redeliver:
         print_contents(session, app, name, limit or 20, redeliver=redeliver)
         return
-    tasks = session.client.apps.of(app).queues.of(name).waiting(limit or 20)
+    queue = session.client.apps.of(app).queues.of(name)
+    tasks = queue.waiting(limit or 20)
+    if not tasks and (doubt := queue.stats().depth_doubt):
+        session.warn(f"The queue may have messages that Cyme cannot list: {doubt}.")
     limited = actions.for_limits(session, app, name)
     print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited))
     if limited:
@@ -367,6 +370,8 @@ def purge(session: Session, words: Sequence[str]) -> int:
     depth = stats.depth  # None if the broker does not know it
     if stats.error:
         session.warn(f"The queue cannot be read: {stats.error}")
+    if stats.depth_doubt:
+        session.warn(f"The purge may leave messages: {stats.depth_doubt}.")
     in_lines = stats.get("limited") or 0
     if depth is not None:
         depth += in_lines + (stats.hidden or 0)  # the broker purges hidden messages too

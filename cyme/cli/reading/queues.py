@@ -64,8 +64,8 @@ def _queue_vitals(
 def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
     """Return the queues in ``vitals``, each with ``trouble`` and ``alerts``.
 
-    ``trouble`` describes a read error, stale figures and the queue's alerts. It is empty for a
-    healthy queue. ``alerts`` has the kinds of those alerts.
+    ``trouble`` describes a read error, incomplete or stale figures and the queue's alerts. It is
+    empty for a healthy queue. ``alerts`` has the kinds of those alerts.
     """
     by_queue: dict[tuple[str | None, str], list[AlertInfo]] = {}
     for alert in vitals.alerts:
@@ -76,7 +76,8 @@ def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
         alerts = by_queue.get((row.app, row.name), [])
         age_s = row.age_s or 0.0
         stale = f"its figures are {age_s:.0f} s old" if age_s > _FRESH_S else ""
-        reasons = [row.error, stale, *(alert.reason for alert in alerts)]
+        doubt = row.depth_doubt and f"its depth may be incomplete: {row.depth_doubt}"
+        reasons = [row.error, doubt, stale, *(alert.reason for alert in alerts)]
         return QueueRow(
             {
                 **row,

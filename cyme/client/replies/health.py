@@ -39,6 +39,7 @@ class QueueVitalsInfo(TypedInfo):
     ``is_relayed``, the figures are those of one app, and ``consumers`` counts only its instances.
     On SQS, ``hidden`` counts the messages that are taken or delayed, and not yet deleted.
     ``rates_max`` has upper bounds of both rates, if the events do not name the queues of tasks.
+    ``depth_doubt`` says why more messages than ``depth`` may wait. It is empty if none do.
     In a queue's ``stats``, ``limited`` counts its tasks in the lines of limits and pauses, if there
     are any. It is null if their number is not known.
     """
@@ -58,6 +59,7 @@ class QueueVitalsInfo(TypedInfo):
     is_relayed: bool
     hidden: int | None
     rates_max: Sequence[float] | None
+    depth_doubt: str
     limited: int | None
 
 

@@ -144,6 +144,8 @@ class QueueTasks(UseCases):
         depth = 0 if figures.is_missing else figures.depth
         if depth is None and figures.error:
             notes.append(f"The queue cannot be read: {figures.error}")
+        if figures.depth_doubt:
+            notes.append(f"The queue may have more messages: {figures.depth_doubt}.")
         places: list[tuple[Stage, str, int | None]] = [(Stage.QUEUED, queue, depth)]
         limits: Sequence[TaskLimit] = ()
         try:

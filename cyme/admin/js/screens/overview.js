@@ -208,6 +208,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
     const rows = (live.vitals.get()?.queues ?? []).filter((row) => row.waiting !== null);
     return [...new Map(rows.map((row) => [String(placeOf(row)), row.waiting])).values()];
   };
+  const atLeast = () => (live.vitals.get()?.queues.some((row) => row.depth_doubt) ? "≥ " : "");
   const usage = () => Object.values(live.vitals.get()?.instances ?? {});
   const memory = () => usage().reduce((sum, each) => sum + (each.used_bytes ?? 0), 0);
   const cpu = () => usage().reduce((sum, each) => sum + (each.cpu ?? 0), 0);
@@ -239,7 +240,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
     tile(
       "Tasks waiting",
       href("queues"),
-      () => count(queued().reduce((sum, each) => sum + each, limited.waiting)),
+      () => atLeast() + count(queued().reduce((sum, each) => sum + each, limited.waiting)),
       () =>
         limited.waiting
           ? `${count(limited.waiting)} of them for a limit${limited.sum((each) => each.paused) ? " or a pause" : ""}`

@@ -236,6 +236,7 @@ class QueueFactFinder(UseCases):
             name=row.name,
             app=row.app,
             depth=row.depth,
+            depth_doubt=row.depth_doubt,
             hidden=row.hidden,
             # Unless the broker counts consumers, the row only repeats Cyme's own count.
             consumers=row.consumers if kind.counts_consumers else None,

@@ -331,10 +331,10 @@ def unknown(case: Case) -> Iterator[str]:
 
 
 def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
-    """Yield one text for each error, naming the queues that it makes unreadable."""
+    """Yield one text for each error or doubt, naming the queues whose depth it concerns."""
     by_error: dict[str, list[str]] = {}
     for queue in queues:
-        if queue.error:
-            by_error.setdefault(queue.error, []).append(queue.name)
+        if error := queue.error or queue.depth_doubt:
+            by_error.setdefault(error, []).append(queue.name)
     for error, unreadable in by_error.items():
         yield f"how many messages wait in {listed(unreadable)}: {error}"

@@ -246,6 +246,8 @@ def _state(case: Case) -> str:
         )
     elif queue.hidden:
         state += f", and {queue.hidden} more that the broker hides"
+    elif queue.depth_doubt:
+        state += ", and possibly more"
     elif not queue.depth:
         state = f"{queue.name} is empty"
     if queue.done_lately:

@@ -18,6 +18,7 @@ class QueueFacts(Struct, frozen=True, kw_only=True):
 
     Attributes:
         depth_before: The depth about a second earlier.
+        depth_doubt: Why more messages than ``depth`` may wait; empty if the depth is complete.
         hidden: The messages that are taken or delayed; None where the broker does not count them.
         consumers: How many consumers the broker counts; None where it does not count them.
         done_lately: How many of its tasks its workers finished within the last minute.
@@ -61,6 +62,7 @@ class QueueFacts(Struct, frozen=True, kw_only=True):
     group: str = ""
     release: int | None = None
     sender: str = ""
+    depth_doubt: str = ""
 
 
 class Pile(Struct, frozen=True, kw_only=True):
