@@ -12,7 +12,7 @@ import ast
 import logging
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
@@ -94,6 +94,18 @@ class ApplicationLoader:
         self._use_checked(source)
         return application
 
+    def read(self, source: ApplicationSource) -> Mapping[str, object]:
+        """Load an application afresh, and return its answers for the ``adopt`` of any loader."""
+        answers: dict[str, object] = {}
+
+        def ask() -> Mapping[str, object]:
+            began = time.monotonic()
+            answers.update(self._ask(source), load_took_s=round(time.monotonic() - began, 1))
+            return answers
+
+        self._check_answers(source, ask)
+        return answers
+
     def _use_checked(self, source: ApplicationSource) -> None:
         if (checked := self._checked.pop(source, None)) is not None:
             self._keep_in_mind(source, checked[0])
@@ -174,7 +186,7 @@ class ApplicationLoader:
         environment = str(Path(source.python).parent.parent)
         files = _as_named(_as_named(data["files"], workdir), environment)
         place = {"files": files, "targets": targets, "workdir": source.workdir}
-        return {**data, **place, "load_took_s": took_s}
+        return {"load_took_s": took_s, **data, **place}
 
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
         workdir = self._interpreter.directory(source.workdir)
@@ -237,6 +249,15 @@ class ApplicationLoader:
         """Store a text. Write errors are ignored, because the application can be loaded again."""
         with suppress(OSError):
             in_thread(lambda: _keep(self._file(source, suffix), text))
+
+
+def stored_applications(directory: Path) -> Iterator[tuple[str, Application]]:
+    """Yield the names and the settings that a loader has stored, the newest first."""
+    with suppress(OSError):
+        for file in sorted(directory.glob("*.said"), key=lambda each: -each.stat().st_mtime):
+            with suppress(OSError, KeyError, TypeError, ValueError, SyntaxError):
+                answers = ast.literal_eval(file.read_text("utf-8"))
+                yield file.stem.rpartition("-")[0], application_of(answers)
 
 
 def _keep(path: Path, text: str) -> None:

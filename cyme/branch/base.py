@@ -22,6 +22,7 @@ from cyme.branch.directory import (
     BranchDirectory,
     database_url,
 )
+from cyme.branch.history.search import History
 from cyme.branch.http_access import given_admin_token
 from cyme.branch.registry import ADMIN_TOKEN_FILE, running
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
@@ -71,7 +72,9 @@ class Base(Struct, frozen=True, kw_only=True):
     dormancy: Dormancy  # lasts until the hosting half starts
 
 
-def open_base(loaded: Loaded, lifetimes: ShutdownStack, kept: KeptApplication | None) -> Base:
+def open_base(
+    loaded: Loaded, lifetimes: ShutdownStack, kept: KeptApplication | None, history: History | None
+) -> Base:
     """Open the shared resources in order; raise the errors of ``start_branch``."""
     settings = loaded.settings
     clock = SystemClock()
@@ -99,12 +102,15 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack, kept: KeptApplication | 
     )
     records = RecordStore(database, clock, branch_id, str(directory))
     lifetimes.step("reading the records", records.load)
+    if history is not None and history.directory == settings.instance_dir:  # not a second watch
+        history.go_on(records, clock)
     lifetimes.run(Cleanup(records, clock))
     interpreter = Interpreter(directory, worker_environment())
     lifetimes.at_end(partial(interpreter.stop, PART_STOP_TIMEOUT_S))
     if settings.watches_application:
         loader = ApplicationLoader(directory / APPLICATIONS_DIR, interpreter)
-        default = broker_of_application(settings, loader, kept, lifetimes)
+        answers = None if history is None else history.answers
+        default = broker_of_application(settings, loader, kept, answers, lifetimes)
     else:
         default = choose(loaded, records, clock, lifetimes)
     journal = Journal(clock, branch_id)

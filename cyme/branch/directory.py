@@ -23,6 +23,7 @@ from cyme.text.decoding import decoded
 LOCK_FILE = "branch.lock"
 NO_WATCH_FILE = "no-watch"  # exists if the last branch that ran here was not a watch
 WAITING_WATCHES_DIR = "waiting"  # a directory for each watch that waits for this one
+WATCH_FILE = "watch.json"  # what a watch is for, so that a later start finds the directory
 ID_FILE = "branch.id"
 TOKENS_FILE = "tokens.json"
 AUTHORITY_FILE = "authority.pem"  # the certificate of the cluster's authority, for clients

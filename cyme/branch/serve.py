@@ -18,6 +18,7 @@ from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, banner
 from cyme.branch.binding import bind, tls_of
 from cyme.branch.containers import stops_workers
+from cyme.branch.history.search import find_history
 from cyme.branch.registry import register
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch, may_wait
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
@@ -141,18 +142,28 @@ def _start(
     secret = alert_secret(settings)
     # It outlasts the parts of a second watch, so that no request waits for another import.
     kept = keep_application(settings, lifetimes)
+    loaded, history = find_history(loaded, kept, lifetimes)
     on_halt = signals.stop_because
+    start = partial(
+        start_branch,
+        tls=tls,
+        on_halt=on_halt,
+        apply=apply,
+        secret=secret,
+        kept=kept,
+        history=history,
+    )
 
     def start_second(own: Loaded, parts: ShutdownStack) -> None:
         # The address stays bound, so requests wait while the parts start again.
         copy = None if listening is None else listening.dup()
         if copy is not None:
             parts.at_end(copy.close)
-        report_ready(start_branch(own, copy, tls, parts, on_halt, apply, secret, kept), parts)
+        report_ready(start(own, copy, lifetimes=parts), parts)
 
     while True:
         try:
-            return start_branch(loaded, listening, tls, lifetimes, on_halt, apply, secret, kept)
+            return start(loaded, listening, lifetimes=lifetimes)
         except DirectoryLocked:
             if not may_wait(settings):
                 raise

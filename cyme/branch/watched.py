@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -12,6 +13,7 @@ from pathlib import Path
 from cyme.application.loader import ApplicationLoader
 from cyme.application.sources import source_of
 from cyme.branch.default_broker import LAST_RESORT, DefaultBroker
+from cyme.branch.directory import APPLICATIONS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.kept_application import KeptApplication
@@ -23,7 +25,7 @@ from cyme.models.application import Application, ApplicationSource
 from cyme.models.changes import spec_with
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker, WorkerSpec
-from cyme.settings import Settings, take_loaded_application, worker_environment
+from cyme.settings import Settings, shared_dir, take_loaded_application, worker_environment
 
 
 def watched_parameters(settings: Settings) -> dict[str, object]:
@@ -74,10 +76,30 @@ def _can_send(settings: Settings) -> bool:
     return bool(settings.flower and has_callers and not settings.read_only)
 
 
+def read_application(settings: Settings, kept: KeptApplication | None) -> Mapping[str, object]:
+    """Load the application before the watch has a directory, or raise ``WorkerStartFailed``."""
+    if kept is not None:
+        with suppress(BrokerUnavailable):  # the loader finds the line that is at fault
+            return kept.settings()
+    outputs = shared_dir(settings) / APPLICATIONS_DIR
+    with suppress(OSError):  # the loader does without its files
+        outputs.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    interpreter = Interpreter(Path.cwd(), worker_environment())
+    try:
+        return ApplicationLoader(outputs, interpreter).read(_watched_source(settings))
+    finally:
+        interpreter.stop(PART_STOP_TIMEOUT_S)
+
+
+def load_failure(cause: WorkerStartFailed) -> SettingsError:
+    return SettingsError(f"The application to watch does not load. {cause.detail}")
+
+
 def broker_of_application(
     settings: Settings,
     loader: ApplicationLoader,
     kept: KeptApplication | None,
+    answers: Mapping[str, object] | None,  # of ``read_application``
     lifetimes: ShutdownStack,
 ) -> DefaultBroker:
     """Load the application before any command goes to its workers, and return their broker."""
@@ -85,9 +107,12 @@ def broker_of_application(
     name = source.celery_app
     lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
     try:
-        application = lifetimes.step(f"loading {name}", partial(_load, source, loader, kept))
+        if answers is None:
+            application = lifetimes.step(f"loading {name}", partial(_load, source, loader, kept))
+        else:
+            application = loader.adopt(source, lambda: answers)
     except WorkerStartFailed as exc:
-        raise SettingsError(f"The application to watch does not load. {exc.detail}") from exc
+        raise load_failure(exc) from exc
     if kept is not None and not _can_send(settings):
         kept.close()  # its memory has no use
     url = settings.broker or application.broker_url

@@ -36,6 +36,7 @@ from cyme.branch.base import Base, open_base
 from cyme.branch.binding import host_names, is_loopback, on_network
 from cyme.branch.default_broker import why_silent
 from cyme.branch.duties import start_duties
+from cyme.branch.history.search import History
 from cyme.branch.hosting_circles import MembersCircle
 from cyme.branch.hosting_start import HostingStart, load_hosting
 from cyme.branch.http_access import access_policy, check_access, with_app_tokens
@@ -80,6 +81,7 @@ def start_branch(
     apply: Apply | None,
     secret: bytes | None,
     kept: KeptApplication | None,
+    history: History | None = None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -91,6 +93,7 @@ def start_branch(
         apply: Applies the fleet file, if the settings name one.
         secret: Signs the alerts.
         kept: The application that stays loaded for Flower's API, if any.
+        history: The directory that a watch has found, unless the user has named one.
     """
     if settings_need_hosting(loaded.settings):
         loaded = load_hosting().prepare(loaded)
@@ -98,7 +101,7 @@ def start_branch(
     check_access(loaded)
     _check_watched(settings)
 
-    base = open_base(loaded, lifetimes, kept)
+    base = open_base(loaded, lifetimes, kept, history)
     lag = HubLag()
     info = own_info(base, on_network(listening))
     members = MembersCircle(SingleBranch(info, settings.cluster, base.records, lambda: lag.lag_s))

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
+from cyme.brokers.priorities import Layout, layout_in
 from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.inspection import (
     TASKS_MAX,
@@ -21,7 +22,6 @@ from cyme.models.inspection import (
     OwnCount,
     WorkerAnswer,
 )
-from cyme.models.priorities import Layout, layout_in
 from cyme.models.running_workers import Announcement, release_name
 from cyme.worker_protocol.additions import (
     ANNOUNCEMENT_KEY,

@@ -130,6 +130,7 @@ class QueuePass(Protocol):
     Attributes:
         unread: How many messages of each queue were not read; complete when the pass is over.
         unreadable: Those of these queues that no pass reads, each with the reason as a sentence.
+            A queue that is not in ``unread`` was read, but may have further messages.
         shows_taken: Whether the pass also yields the tasks that workers have taken and not
             acknowledged.
     """

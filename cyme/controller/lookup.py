@@ -54,6 +54,7 @@ class Lookup:
         self._default_broker = default_broker
         self._effective: dict[str, _Effective] = {}
         self._assumed: list[tuple[AppName, str]] = []
+        self._strays: Mapping[str, tuple[str, ...]] = {}
         self._in_use = Derived(records, find_application, self._derive_in_use)
 
     def app(self, name: str) -> App:
@@ -154,6 +155,14 @@ class Lookup:
             raise NotFound.of("queue", name, f"The app {app!r} has no instance of that name.")
         return Queue(app=instance.app, name=QueueName(name), stamp=EPOCH_STAMP), instance
 
+    def broker_of_queue(self, app: str, name: str) -> Broker:
+        """Return the broker of a queue that can be read. A watch lists some that have no record."""
+        record = self.app(app)
+        if (record.name, name) in self._assumed or app in self._strays.get(name, ()):
+            return self.broker_of(record)
+        _, instance = self.direct_or_declared(app, name)
+        return self.broker_of(record if instance is None else instance)
+
     def destination(self, app: str, queue: str | None) -> Queue:
         """Return the queue for a task that is sent to a queue of an app or to ``dq.<instance>``.
 
@@ -229,6 +238,10 @@ class Lookup:
         if assumed != self._assumed:
             self._assumed = assumed
             self._in_use.expire()
+
+    def note_strays(self, apps_by_queue: Mapping[str, tuple[str, ...]]) -> None:
+        """Set the stray queues that a watch lists."""
+        self._strays = apps_by_queue
 
     def _derive_in_use(self, find: FindApplication) -> BrokersAndQueues:
         records = self._records

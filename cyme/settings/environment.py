@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pwd
 from collections.abc import Mapping
@@ -11,6 +12,7 @@ from cyme.errors import SettingsError
 from cyme.settings.sources import (
     ALERT_SECRET_ENV,
     CONFIG_ENV,
+    DEFAULT_DIRECTORY_ENV,
     JOIN_TOKEN_ENV,
     LOADED_APPLICATION_ENV,
     Flags,
@@ -19,6 +21,7 @@ from cyme.settings.sources import (
 )
 from cyme.settings.table import TABLE, Settings
 from cyme.store.files import usual_state_dir
+from cyme.store.watch_directories import DefaultDirectory
 
 _MICROSECOND_S = 1e-6
 
@@ -51,6 +54,14 @@ def take_loaded_application() -> tuple[int, int] | None:
     """Return the pid and the socket of the program in which ``cyme flower`` has the application."""
     pid, _, descriptor = os.environ.pop(LOADED_APPLICATION_ENV, "").partition(":")
     return (int(pid), int(descriptor)) if pid.isdecimal() and descriptor.isdecimal() else None
+
+
+def take_default_directory() -> DefaultDirectory | None:
+    """Return the directory that ``cyme watch`` or ``cyme flower`` has named by default."""
+    try:
+        return DefaultDirectory(**json.loads(os.environ.pop(DEFAULT_DIRECTORY_ENV, "")))
+    except (TypeError, ValueError):
+        return None
 
 
 def environment_without_settings() -> Mapping[str, str]:

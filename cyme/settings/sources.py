@@ -39,9 +39,12 @@ JOIN_TOKEN_ENV = ENV_PREFIX + "JOIN_TOKEN"
 #: The variable in which ``cyme flower`` hands a running program over to its watch.
 LOADED_APPLICATION_ENV = ENV_PREFIX + "LOADED_APPLICATION"
 
-#: Variables that are not settings: the four above, those of ``cyme``, and those of workers.
+#: The variable in which a command tells its watch that the user has named no directory.
+DEFAULT_DIRECTORY_ENV = ENV_PREFIX + "DEFAULT_DIRECTORY"
+
+#: Variables that are not settings: the five above, those of ``cyme``, and those of workers.
 _FOREIGN = (
-    *(CONFIG_ENV, ALERT_SECRET_ENV, JOIN_TOKEN_ENV, LOADED_APPLICATION_ENV),
+    *(CONFIG_ENV, ALERT_SECRET_ENV, JOIN_TOKEN_ENV, LOADED_APPLICATION_ENV, DEFAULT_DIRECTORY_ENV),
     *("CYME_URL", "CYME_TOKEN", "CYME_CA", "CYME_CONTEXT", "CYME_APP", "CYME_DEBUG"),
     *("CYME_WORKER", "CYME_QUEUES", "CYME_CANCELLED_TASKS", "CYME_KEEP_FAILED_TASKS"),
     *("CYME_LIMITS", "CYME_WORKER_FILES", "CYME_USER_HOME", "CYME_LOG_NO_RESULTS"),

@@ -11,7 +11,7 @@ from amqp import Channel, ChannelError
 from kombu.transport import pyamqp
 from redis import Connection
 
-from cyme.brokers.connection import connections, latency, redis_pauses
+from cyme.brokers.connection import connections, latency, redis_layouts, redis_pauses
 from cyme.models.latest import Latest
 from tests import servers
 from tests.adapters.client import RABBITMQS, REAL_REDIS, REDISES, Client
@@ -28,6 +28,7 @@ CONNECT_TO_REDIS = Connection._connect
 def _nothing_is_known_of_any_broker(monkeypatch):
     monkeypatch.setattr(latency, "_by_key", Latest(latency.BROKERS_MAX))
     monkeypatch.setattr(redis_pauses, "_pauses", Latest(redis_pauses.SERVERS_MAX))
+    monkeypatch.setattr(redis_layouts, "_learned", redis_layouts._Learned())
     monkeypatch.setattr(connections, "_refused", Latest(connections.REFUSED_MAX))
 
 

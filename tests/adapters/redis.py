@@ -252,11 +252,15 @@ class _Socket:
     def do_del(self, *keys):
         return sum(self.keys.pop(key, None) is not None for key in keys)
 
-    def do_scan(self, _cursor, *options):
+    def do_scan(self, cursor, *options):
         named = dict(zip(options[::2], options[1::2], strict=True))
         kind = list if named.get("TYPE") == "list" else object
-        keys = [key for key, value in self.keys.items() if isinstance(value, kind)]
-        return ["0", [key for key in keys if fnmatchcase(key, named.get("MATCH", "*"))]]
+        end = int(cursor) + int(named.get("COUNT", 10))
+        visited = list(self.keys.items())[int(cursor) : end]
+        keys = [key for key, value in visited if isinstance(value, kind)]
+        pattern = re.sub(r"\\(.)", r"[\1]", named.get("MATCH", "*"))
+        matching = [key for key in keys if fnmatchcase(key, pattern)]
+        return [str(end if end < len(self.keys) else 0), matching]
 
     def do_get(self, key):
         return self.keys.get(key)

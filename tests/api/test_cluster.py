@@ -115,7 +115,7 @@ def test_vitals_report_branches_instances_queues_and_tasks(branch):
     unknown = {"busy": None, "earlier_workers": 0, "proportional_bytes": None, "by_process": []}
     assert vitals["instances"] == {"w1": worker | unknown | {"used_bytes": None}}
     rates = {"oldest_s": 9.877, "in_rate": 1.0, "out_rate": None, "reserved": None, "age_s": None}
-    rates |= {"is_relayed": False, "hidden": None, "rates_max": None}
+    rates |= {"is_relayed": False, "hidden": None, "rates_max": None, "depth_doubt": ""}
     assert vitals["queues"] == [
         queue | rates | {"error": "", "waiting": 3},
         queue | rates | {"name": "orders", "depth": None, "waiting": None, "error": "it is away"},

@@ -375,3 +375,11 @@ def test_a_watched_worker_that_has_ended_is_not_up(branch):
     assert up(branch.client) == {"w@pod": 1}
     branch.send_task_events("watched", WorkerEvent("w@pod", now + 1, online=False))
     assert up(branch.client) == {"w@pod": 0}
+
+
+def test_a_length_that_may_be_incomplete_is_marked(branch, filled):
+    assert up(branch.client, "cyme_queue_length_incomplete") == {}
+    (row,) = branch.queue_monitor.queue_vitals
+    branch.queue_monitor.queue_vitals = (replace(row, depth_doubt="so"),)
+    marked = value(samples(filled), "cyme_queue_length_incomplete", queue_name="mails", broker=KEY)
+    assert marked == 1

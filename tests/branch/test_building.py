@@ -53,7 +53,7 @@ def test_wrong_settings_are_refused_before_the_directory_opens(
 def test_an_application_needs_a_broker_that_can_be_watched(lifetimes, url, reason):
     loader = double(ApplicationLoader, load=lambda _source: Application(broker_url=url))
     with pytest.raises(SettingsError, match=reason):
-        watched.broker_of_application(WATCH, loader, None, lifetimes)
+        watched.broker_of_application(WATCH, loader, None, None, lifetimes)
 
 
 def test_options_that_no_app_could_have_are_refused():

@@ -19,7 +19,7 @@ BRANCH = RunningBranch(id="b1", url=None, directory="/b1", pid=1, started="", cl
 FACTS = BranchFacts(branch=BRANCH, rows=[("log", "here")], warnings=["it runs as root"])
 OF_THE_PROCESS = (
     "_tune_interpreter", "close_directories_at_once", "limit_decompression", "forget_secrets",
-    "alert_secret", "keep_application", "register",
+    "alert_secret", "keep_application", "register", "learn_layouts",
 )  # fmt: skip
 
 

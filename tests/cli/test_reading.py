@@ -420,3 +420,9 @@ def test_a_worker_without_queues_is_found_by_those_of_its_application(cli, branc
         (line,) = cli(f"get consumers {options} --no-headers").lines
         assert line.split()[:3] == ["n1", "celery", "news"]
     assert "Set its queues" in cli("delete consumer n1 celery", code=Exit.NOT_FOUND).err
+
+
+def test_a_depth_that_may_be_incomplete_says_so(cli, branch):
+    row = QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=7, depth_doubt="so")
+    branch.queue_monitor.queue_vitals = (row,)
+    assert cli("get queues").lines[1].endswith("its depth may be incomplete: so")

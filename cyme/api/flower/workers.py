@@ -98,7 +98,7 @@ class FlowerWorkersResource:
         return {"active_queues": [self._length(name) for name in self._queue_names()]}
 
     def _queue_names(self) -> list[str]:
-        """Unlike Flower, name a queue also after its last worker has gone."""
+        """Unlike Flower, name a queue also while it has no worker."""
         workers = self._service.running_workers
         names: set[str] = set()
         for app in workers.watched_apps():
@@ -107,7 +107,10 @@ class FlowerWorkersResource:
             names.update(worker.lasting_queues)
         application = self._fleet.application()
         usual = application.consumed if application else ()
-        return sorted(names or usual or [USUAL_QUEUE])
+        apps = set(workers.watched_apps())
+        polled = self._service.queue_monitor.known()
+        filled = {row.name for row in polled if row.app in apps and row.depth}
+        return sorted({*(names or usual or [USUAL_QUEUE]), *filled})
 
     def _length(self, name: str) -> Reply:
         broker = self._service.running_workers.watched_broker
@@ -119,7 +122,8 @@ class FlowerWorkersResource:
             raise Unavailable(f"The length of the queue {name!r} is not known: {queue.error}.")
         ready = queue.depth or 0
         if not counts_taken:
-            return {"name": name, "messages": ready}
+            doubt = {"depth_doubt": queue.depth_doubt} if queue.depth_doubt else {}
+            return {"name": name, "messages": ready, **doubt}
         taken = queue.reserved or 0
         return {
             "name": name,

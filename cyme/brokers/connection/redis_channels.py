@@ -20,9 +20,9 @@ from typing import Any
 import redis
 from kombu.utils.json import loads
 
-from cyme.brokers.connection.redis_layouts import Layouts, lists_of
+from cyme.brokers.connection.redis_layouts import Layouts, reply_lists
 from cyme.brokers.connection.redis_pauses import PatientConnection
-from cyme.models.priorities import Layout, layout_in
+from cyme.brokers.priorities import Layout, layout_in
 
 #: A blocking read lasts at most and at least this many seconds. Redis takes 0 for no limit.
 BLOCKING_READ_TIMEOUT_S = 1
@@ -122,7 +122,7 @@ class ListReader:
     def __init__(self, channel: Any, queue: str, on_message: Callable[[Any], None]) -> None:
         self._channel = channel
         self._on_message = on_message
-        self._keys = lists_of(channel, queue)
+        self._keys = reply_lists(channel, queue)
         self._pool = channel.pool
         self._blocked: Any = None  # the connection that waits for a message
         self._reads_batch = False  # whether the present wait does
@@ -170,6 +170,10 @@ class ListReader:
         if blocked is not None:
             blocked.disconnect()
             self._pool.release(blocked)
+
+    def delete(self) -> None:
+        """Delete the messages that have not been read."""
+        redis.Redis(connection_pool=self._pool).delete(*self._keys)
 
     def _finish(self) -> None:
         try:

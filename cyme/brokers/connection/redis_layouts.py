@@ -1,4 +1,4 @@
-"""Learns in which lists of Redis the tasks of each queue wait (``cyme.models.priorities``).
+"""Learns in which lists of Redis the tasks of each queue wait (``cyme.brokers.priorities``).
 
 A watch may have only a URL, and its broker may serve several applications. So it takes the layout
 of a queue from the statistics of that queue's workers, and else from the keys. All connections of a
@@ -30,10 +30,7 @@ import redis
 from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
 from cyme.brokers.connection.redis_scans import Scan, literal
 from cyme.brokers.keys import broker_key
-from cyme.models.broker import REDIS
-from cyme.models.inspection import DEFAULT_QUEUE
-from cyme.models.latest import Latest
-from cyme.models.priorities import (
+from cyme.brokers.priorities import (
     KOMBU_SEPARATOR,
     USUAL_SEPARATORS,
     USUAL_STEPS,
@@ -44,6 +41,9 @@ from cyme.models.priorities import (
     list_named,
     was_filed_in,
 )
+from cyme.models.broker import REDIS
+from cyme.models.inspection import DEFAULT_QUEUE
+from cyme.models.latest import Latest
 from cyme.models.records import Broker
 from cyme.text.words import counted
 from cyme.worker_protocol.sessions.store import list_key
@@ -130,6 +130,11 @@ class Layouts:
         """Return the lists in which messages of a queue have been found."""
         return set(self._queues[queue].found) if queue in self._queues else set()
 
+    def possible(self, queue: str) -> set[PriorityList]:
+        """Return the lists that a queue may have with the known and the usual separators."""
+        separators = {*USUAL_SEPARATORS, *self._separators}
+        return {PriorityList.of(queue, it, step) for it in separators for step in USUAL_STEPS}
+
     def doubt(self, queue: str) -> str:
         return self._queues[queue].doubt if queue in self._queues else ""
 
@@ -192,17 +197,18 @@ class Layouts:
                 queue.doubt = "" if knows_names else _NO_SEPARATOR
 
     def _candidates(self, queues: Sequence[_Queue], own: Layout) -> Mapping[str, PriorityList]:
-        separators = {*USUAL_SEPARATORS, *self._separators}
-        layouts = [Layout(each, tuple(USUAL_STEPS)) for each in separators]
         scanned: dict[str, set[PriorityList]] = defaultdict(set)
         for key in self._lists.keys if queues else ():
             if each := list_named(key.removeprefix(self._prefix)):
                 scanned[each.queue].add(each)
         candidates: set[PriorityList] = set()
         for queue in queues:
-            possible = {each for layout in layouts for each in layout.lists(queue.name)}
             counting = queue.read_by_workers() or {*own.lists(queue.name), *queue.found}
-            candidates |= {*possible, *scanned[queue.name], *queue.found} - counting
+            candidates |= {
+                *self.possible(queue.name),
+                *scanned[queue.name],
+                *queue.found,
+            } - counting
         return {self._prefix + each.name: each for each in candidates}
 
     def _judge(self, client: Any, lists: Sequence[PriorityList]) -> Mapping[str, str]:
@@ -261,6 +267,15 @@ def learn(channel: Any, queues: Sequence[str]) -> Mapping[str, str]:
         return {}
     layouts.learn(redis.Redis(connection_pool=channel.pool), queues, channel.own_layout)
     return {queue: doubt for queue in queues if (doubt := layouts.doubt(queue))}
+
+
+def reply_lists(channel: Any, queue: str) -> list[str]:
+    """Return the keys of a queue of replies. A worker without the step 0 replies to its last."""
+    keys = lists_of(channel, queue)
+    if channel.layouts is not None:
+        prefix = channel.global_keyprefix or ""
+        keys += (prefix + each.name for each in sorted(channel.layouts.possible(queue)))
+    return list(dict.fromkeys(keys))
 
 
 def lists_of(channel: Any, queue: str, *, with_unread: bool = False) -> list[str]:

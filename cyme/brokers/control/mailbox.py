@@ -210,6 +210,8 @@ class Mailbox:
         """Disconnect, and leave nothing behind where the broker still answers."""
         if self._list is not None:
             self._list.close()
+            leave(self.connection, timeout_s, self._list.delete)
+            return
         # RabbitMQ deletes the exclusive queue itself. Doing it here makes py-amqp log a warning.
         stays = self._replies.is_bound and self.connection.transport.driver_type != "amqp"
         leave(self.connection, timeout_s, self._replies.delete if stays else None)

@@ -23,9 +23,9 @@ from cyme.brokers.connection.connections import (
 from cyme.brokers.connection.redis_layouts import lists_of
 from cyme.brokers.connection.redis_lists import OF_LIMITS, filled_lists, oldest_messages
 from cyme.brokers.control.signs import KEY_PREFIX, has_amqp_sign
+from cyme.brokers.priorities import KOMBU_SEPARATOR, USUAL_SEPARATORS, list_named, was_filed_in
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import WATCH_SIGN, StrayQueue, StraySearch
-from cyme.models.priorities import KOMBU_SEPARATOR, USUAL_SEPARATORS, list_named, was_filed_in
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName
 from cyme.values import replace

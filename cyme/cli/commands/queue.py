@@ -341,15 +341,16 @@ def peek(
         return
     queue = session.client.apps.of(app).queues.of(name)
     tasks = queue.waiting(limit or 20)
-    if not tasks and (doubt := queue.stats().depth_doubt):
-        session.warn(f"The queue may have messages that Cyme cannot list: {doubt}.")
+    doubt = "" if tasks else queue.stats().depth_doubt
     limited = actions.for_limits(session, app, name)
-    print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited))
+    print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited, doubt))
     if limited:
         session.info(f"{limited} This list does not show such tasks; --all does.")
 
 
-def _nothing_in(app: str, queue: str, limited: str) -> str:
+def _nothing_in(app: str, queue: str, limited: str, doubt: str) -> str:
+    if doubt:
+        return f"Cyme finds no message in the queue {queue}, but it may have messages: {doubt}."
     return (
         f"The queue {queue} of the app {app} {'has no message itself' if limited else 'is empty'}."
     )
@@ -370,7 +371,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
     depth = stats.depth  # None if the broker does not know it
     if stats.error:
         session.warn(f"The queue cannot be read: {stats.error}")
-    if stats.depth_doubt:
+    if stats.depth_doubt and depth:
         session.warn(f"The purge may leave messages: {stats.depth_doubt}.")
     in_lines = stats.get("limited") or 0
     if depth is not None:
@@ -378,7 +379,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
     if in_lines:
         session.info(f"The lines of limits and pauses have {counted(in_lines, 'task')} of {name}.")
     elif depth == 0 and "limited" not in stats and not actions.for_limits(session, app, name):
-        session.info(_nothing_in(app, name, ""))
+        session.info(_nothing_in(app, name, "", stats.depth_doubt))
         _warn_of_taken(session, app, name)
         if session.given.output is not None:
             print_data(session, {"purged": 0})

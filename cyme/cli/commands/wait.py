@@ -174,6 +174,8 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
 
 def _waiting(session: Session, app: str, queue: str, stats: QueueVitalsInfo) -> int | None:
     """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
+    if stats.depth_doubt and not stats.waiting:
+        return None
     counts = [stats.waiting]
     if stats.hidden is not None:  # these include the tasks that workers have reserved
         counts.append(max(0, stats.hidden - (stats.reserved or 0)))

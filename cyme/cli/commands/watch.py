@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import sys
 from collections.abc import Mapping, Sequence
@@ -22,6 +21,7 @@ from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.store.files import is_writable, usual_state_dir
+from cyme.store.watch_directories import DefaultDirectory, watch_name
 
 _BROKER = "CYME_BROKER"
 _APP = "CYME_WATCH_APP"
@@ -100,17 +100,15 @@ def watch(
         own = {_APP: celery_app, **_with_application(url, "-A", python, chosen)}
     else:
         own = _without_application(url, python, chosen)
-    # Each broker gets its own cluster and directory. So the history survives a restart or a new
-    # password, and this branch never takes over the instances of another one on the machine.
-    identity = _identity(own)
+    # Each broker gets its own cluster and directory. So this branch never takes over the instances
+    # of another one on the machine. The branch looks for an earlier directory of the same workers.
     state_dir = session.given.state_dir or environment.variable("CYME_STATE_DIR")
     state = Path(state_dir) if state_dir else usual_state_dir(environment.whole())
-    app = _app_name(session, state and state / "watch" / _cluster_name(identity))
+    app = _app_name(session, state and state / "watch" / _name(own, chosen, None))
     if app:
         own[_NAME] = app
-        identity += "" if app == WATCHED_APP else f" {app}"
     own |= _with_fleet_file(apply, prunes=prune)
-    name = _cluster_name(identity)
+    name = _name(own, chosen, app)
     # A default broker from the environment must not override the application's.
     inherited = {key: value for key, value in environment.whole().items() if key != _BROKER}
     # These are variables, so that options after -- take precedence.
@@ -118,7 +116,11 @@ def watch(
     if state_dir:
         variables["CYME_STATE_DIR"] = state_dir
     if state is not None:
-        variables.setdefault("CYME_INSTANCE_DIR", str(state / "watch" / name))
+        has_default_app = bool(app) and not _given_app(session)
+        default = DefaultDirectory(
+            path=str(state / "watch" / name), has_default_app=has_default_app
+        )
+        variables = default.as_variables() | variables
         variables |= _with_read_only(session, state, Path(variables["CYME_INSTANCE_DIR"]))
     switches = {
         "CYME_WATCH_SHOW_ARGUMENTS": show_arguments,
@@ -163,13 +165,24 @@ def _warn_of_flower(session: Session) -> None:
             session.warn(f"{variable} does not protect a watch. Only 'cyme flower' reads it.")
 
 
-def _cluster_name(identity: str) -> str:
-    return f"watch-{hashlib.sha256(identity.encode()).hexdigest()[:8]}"
+def _name(own: Mapping[str, str], chosen: Mapping[str, str], app: str | None) -> str:
+    """Return the name of the cluster and of a new directory. A new password does not change it."""
+    return watch_name(
+        broker_key(Broker(own[_BROKER])) if _BROKER in own else None,
+        app,
+        application=own.get(_APP) or own.get(_COMMAND, ""),
+        workdir=str(Path.cwd()) if _APP in own or _COMMAND in own else "",
+        options={name: value for name, value in chosen.items() if name not in _TLS},
+    )
+
+
+def _given_app(session: Session) -> str | None:
+    return session.given.app or environment.variable(_NAME)
 
 
 def _app_name(session: Session, unnamed_directory: Path | None) -> str | None:
     """Return the name of the app. A shell's default app must not hide an existing history."""
-    if named := session.given.app or environment.variable(_NAME):
+    if named := _given_app(session):
         return named
     default = environment.variable("CYME_APP")
     if default not in {None, WATCHED_APP} and unnamed_directory and unnamed_directory.exists():
@@ -219,14 +232,6 @@ def _with_tls(url: str, files: Mapping[str, str]) -> str:
     address, _, query = url.partition("?")
     verified = {"ssl_cert_reqs": "required"}
     return f"{address}?{urlencode({**verified, **dict(parse_qsl(query)), **files})}"
-
-
-def _identity(own: Mapping[str, str]) -> str:
-    """Return what distinguishes these workers from others, without a password."""
-    parts = [broker_key(Broker(own[_BROKER]))] if _BROKER in own else []
-    if application := own.get(_APP) or own.get(_COMMAND):
-        return " ".join([*parts, application, str(Path.cwd())])
-    return " ".join([*parts, *(f"{name}={own[name]}" for name in own if name != _BROKER)])
 
 
 def _broker_url(given: str | None) -> str:

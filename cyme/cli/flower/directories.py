@@ -12,6 +12,7 @@ from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import Options, is_off, value_of
 from cyme.store.files import is_writable, usual_state_dir
+from cyme.store.watch_directories import DefaultDirectory
 
 #: A container with a read-only root still has the last of these.
 _TEMPORARY: Final = ("/tmp", "/dev/shm")  # noqa: S108 - ``_is_private`` checks what is used there
@@ -21,7 +22,9 @@ _TEMPORARY_PART: Final = 0.25
 _TEMPORARY_BYTES_MAX: Final = 256 * 1024 * 1024
 
 
-def directory_variables(name: str, options: Options, environ: Mapping[str, str]) -> dict[str, str]:
+def directory_variables(
+    name: str, port: str, options: Options, environ: Mapping[str, str]
+) -> dict[str, str]:
     """Return the variables for the state directory, and for the directory of the watch ``name``."""
     variables = {}
     named = environ.get("CYME_STATE_DIR")
@@ -32,15 +35,16 @@ def directory_variables(name: str, options: Options, environ: Mapping[str, str])
     variables["CYME_STATE_DIR"] = str(state)
     own = environ.get("CYME_INSTANCE_DIR")
     if value_of(options, "persistent") and (value_of(options, "db") or not own):
-        own = str(_beside_database(value_of(options, "db") or "flower") / name)
-    elif not (own and is_writable(Path(own))):
-        own = str(state / "watch" / name)
+        parent = _beside_database(value_of(options, "db") or "flower")
+    elif own and is_writable(Path(own)):
+        return variables | {"CYME_INSTANCE_DIR": own}
+    else:
+        parent = state / "watch"
         if is_temporary and not is_off(options, "persistent"):
             messages.info(f"The history is in {state}, because no other directory is writable.")
             size = environ.get("CYME_TASK_HISTORY_SIZE") or str(_room_in(state))
             variables["CYME_TASK_HISTORY_SIZE"] = size
-    variables["CYME_INSTANCE_DIR"] = own
-    return variables
+    return variables | DefaultDirectory(path=str(parent / name), port=port).as_variables()
 
 
 def _beside_database(database: str) -> Path:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -16,6 +15,7 @@ from cyme.cli.flower.celery_options import passed_on, source_of, with_variables
 from cyme.cli.flower.directories import directory_variables
 from cyme.cli.flower.options import of_command_line, of_variables, value_of
 from cyme.errors import SettingsError
+from cyme.store.watch_directories import flower_name
 from cyme.text.urls import masked
 
 _USUAL_FILE: Final = "flowerconfig.py"
@@ -69,8 +69,10 @@ def watch_environment(
         variables |= _of_broker(environ, source_of("result_backend", before, inherited))
     sources["CYME_BROKER"] = source_of("broker", before, inherited) or _broker_source(inherited)
     _check_values(variables, sources)
-    name = _cluster_name(variables)
-    variables |= directory_variables(name, options, environ)
+    # The name survives a new password, and differs between two Flowers on one machine.
+    port = variables.get("CYME_UNIX_SOCKET") or variables["CYME_ADDRESS"].rpartition(":")[2]
+    name = flower_name(masked(variables.get("CYME_BROKER", "")), app, port)
+    variables |= directory_variables(name, port, options, environ)
     for unwanted in ("CYME_BROKER", "CYME_WATCH_PYTHON"):  # each fits only one of the two cases
         environ.pop(unwanted, None)
     return {"CYME_CLUSTER": name, **translation.defaults_of(options), **environ, **variables}
@@ -161,10 +163,3 @@ def _of_broker(environ: Mapping[str, str], backend_source: str) -> dict[str, str
 
 def _broker_source(environ: Mapping[str, str]) -> str:
     return next((each for each in _BROKER_VARIABLES if environ.get(each)), "--broker")
-
-
-def _cluster_name(variables: Mapping[str, str]) -> str:
-    """The name survives a new password, and differs between two Flowers on one machine."""
-    parts = [masked(variables.get("CYME_BROKER", "")), variables.get("CYME_WATCH_APP", "")]
-    parts.append(variables.get("CYME_UNIX_SOCKET") or variables["CYME_ADDRESS"].rpartition(":")[2])
-    return f"flower-{hashlib.sha256(repr(parts).encode()).hexdigest()[:8]}"

@@ -64,6 +64,7 @@ class WaitingTasks:
         self.shows_taken = False
         self._unread: Counter[str] = Counter()  # by queue
         self._unreadable: dict[str, str] = {}  # why no cancel can read a queue
+        self._doubts: dict[str, str] = {}  # why a queue may have messages that were not found
 
     def includes(self, queue: str) -> bool:
         """Return whether a queue can contain a matching task."""
@@ -112,7 +113,8 @@ class WaitingTasks:
             waiting = passes.enter_context(browsing)
             search.add_waiting(waiting)
             self._unread.update(waiting.unread)
-            self._unreadable.update(waiting.unreadable)
+            for queue, why in waiting.unreadable.items():
+                (self._unreadable if queue in waiting.unread else self._doubts)[queue] = why
             self.shows_taken = waiting.shows_taken
 
     def _read_lines(self, search: CancelSearch, passes: ExitStack, deadline: float) -> Counter[str]:
@@ -155,7 +157,7 @@ class WaitingTasks:
 
     def take_unreadable(self) -> list[Cancelled]:
         """Move the messages that no cancel can read from the unread ones into warnings."""
-        warnings = []
+        warnings = list(map(shortfall, self._doubts.values()))
         for why in dict.fromkeys(self._unreadable.values()):
             queues = sorted(each for each in self._unread if self._unreadable.get(each) == why)
             count = sum(self._unread.pop(each) for each in queues)

@@ -260,11 +260,10 @@ class Vitals(UseCases):
         return own if own.url == broker.url else broker
 
     def _known_broker(self, app: str, queue: str, timeout_s: float) -> Broker:
-        """Return the broker of a queue that an app declares, or of an instance's direct queue."""
+        """Return the broker of a queue of an app, once its application is loaded."""
         record = self._find.app(app)
         self._applications.insist_on(record, timeout_s)
-        _, instance = self._find.direct_or_declared(app, queue)
-        return self._find.broker_of(record if instance is None else instance)
+        return self._find.broker_of_queue(app, queue)
 
     def _at_leader(
         self,

@@ -132,8 +132,7 @@ class QueueTasks(UseCases):
     def _broker_of(self, app: str, queue: str) -> Broker:
         record = self._find.app(app)
         self._applications.insist_on(record, STEP_S)
-        _, instance = self._find.direct_or_declared(app, queue)
-        return self._find.broker_of(record if instance is None else instance)
+        return self._find.broker_of_queue(app, queue)
 
     # --- at the broker ---------------------------------------------------------------------------
 

@@ -14,6 +14,7 @@ class Workers:
     Attributes:
         answers: What each node answers to each command. It is silent about any other.
         questions: The commands that have reached the workers.
+        reply_suffix: What they add to the name of the list for replies on Redis.
         write: Returns the body of a reply, which has ``content_type`` and the further ``headers``.
     """
 
@@ -22,6 +23,7 @@ class Workers:
         self.questions = []
         self.content_type = "application/json"
         self.headers = {}
+        self.reply_suffix = ""
         self.write = lambda reply: json.dumps(reply).encode()
 
     def replies_to(self, body):
@@ -53,7 +55,7 @@ def workers(rabbitmq, redis):
                 "headers": headers,
                 "properties": {"delivery_tag": "1"},
             }
-            redis.keys.setdefault(queue, []).insert(0, json.dumps(reply))
+            redis.keys.setdefault(queue + workers.reply_suffix, []).insert(0, json.dumps(reply))
         return len(workers.answers)
 
     rabbitmq.on_publish["celery.pidbox"] = on_rabbitmq

@@ -3,6 +3,7 @@
 import pytest
 from kombu import Connection, Exchange, Queue
 
+from cyme.brokers.connection.redis_layouts import layouts_of, learn_layouts
 from cyme.brokers.control.listening import connected_branches, listening
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.errors import BrokerUnavailable, still_loading
@@ -168,3 +169,19 @@ def test_other_brokers_do_not_show_who_is_connected(surveys, connected):
     assert listening(connection, "celery", ["w1"], 0) is None
     connection.default_channel.queue_delete("w1.celery.pidbox")
     assert surveys.connected(FOREIGN, ["w1"], others=0) is None
+
+
+def test_a_watch_learns_the_lists_of_a_queue_from_its_workers(workers, surveys):
+    learn_layouts()
+    stats = {"broker": {"transport_options": {"sep": ":", "priority_steps": [0, 4]}}}
+    workers.answers["w1"] = {"active_queues": [{"name": "orders"}], "stats": stats}
+    surveys.profiles(REDIS, ["w1"], timeout_s=T)
+    lists = layouts_of(REDIS).read_by_workers("orders")
+    assert {each.name for each in lists} == {"orders", "orders:4"}
+
+
+def test_a_watch_hears_a_worker_whose_steps_begin_at_one(redis, workers, surveys):
+    learn_layouts()
+    workers.answers["w1"] = {"ping": {"ok": "pong"}}
+    workers.reply_suffix = ":3"
+    assert surveys.nodes(REDIS, wait_s=T) == {"w1"}

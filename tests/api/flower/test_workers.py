@@ -121,3 +121,13 @@ def test_a_task_that_has_waited_for_a_limit_counts_as_received_once(client, bran
     branch.send_task_events("watched", parked, again)
     counted = f'flower_events_total{{task="pay",type="task-received",worker="{NODE}"}} 1.0'
     assert counted in client.get("/metrics").text
+
+
+def test_a_filled_queue_without_a_worker_has_its_length_and_its_doubt(flower, branch):
+    broker = Broker("redis://127.0.0.1:1/0")
+    branch.service.apps.put("watched", {"broker": broker}, caller=ADMIN, timeout_s=5.0)
+    row = QueueVitals(app="watched", name="mail", broker="", depth=3, depth_doubt="so")
+    branch.queue_monitor.queue_vitals = (row,)
+    stub(branch.queue_monitor, "look", return_value=row)
+    lengths = flower(is_api_open=True).get("/api/queues/length").json
+    assert {"name": "mail", "messages": 3, "depth_doubt": "so"} in lengths["active_queues"]

@@ -94,3 +94,13 @@ def test_a_take_over_names_the_hooks_that_stop(cli, answer):
 def test_an_alert_target_that_is_silent_has_no_status(cli, answer):
     answer(AlertTargets, "test", AlertTestInfo({"name": "ops", "ok": False, "text": "timed out"}))
     assert cli("alert-target test ops", code=1).out == "ops did not answer: timed out\n"
+
+
+def test_a_queue_that_may_have_further_messages_does_not_pass_for_empty(cli, answer):
+    answer(Queue, "stats", QueueVitalsInfo({"depth": 0, "waiting": 0, "depth_doubt": "so"}))
+    answer(Queue, "waiting", [])
+    answer(Client, "cancel_tasks", 0)
+    for command in ("peek", "purge"):
+        error = cli(f"{command} shop orders").err
+        assert ("messages" in error, ": so." in error, "is empty" in error) == (True, True, False)
+    assert "unknown number" in cli("wait queue orders -a shop --timeout 0.1", code=None).err

@@ -355,3 +355,9 @@ def test_an_earlier_cancel_is_not_prolonged_while_there_is_room(scene):
     scene.browser.tasks = [task("earlier"), task("new")]
     scene.cancel()
     assert scene.cancelled.moments.items() >= {("earlier", WALL_S - 9), ("new", WALL_S)}
+
+
+def test_a_queue_that_may_have_further_messages_makes_a_cancel_incomplete(scene):
+    scene.browser.unreadable = {"orders": "It may have more."}
+    done = scene.cancel()
+    assert (done.warnings, done.is_complete) == (("It may have more.",), False)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.errors import NotFound
 from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.models.inspection import WATCH_SIGN, StrayQueue
 from tests.doubles import stub
@@ -71,3 +72,19 @@ def test_a_queue_that_another_app_declares_does_not_count_for_the_watch(fleet):
     fleet.surveys.queues = {"celery", "invoices"}
     step(fleet)
     assert diagnosed(fleet) == {"celery": ("shop",), "invoices": ("billing",)}
+
+
+def test_a_listed_queue_without_a_record_can_be_read(fleet):
+    def read(queue):
+        return fleet.service.find.broker_of_queue("shop", queue)
+
+    fleet.service.parts.surveys.queues = {"invoices"}
+    step(fleet)
+    broker = read("invoices")
+    join(fleet, "a@h", "mail")
+    step(fleet)
+    fleet.service.parts.inspections.stray_queues = [StrayQueue(name="old", depth=3, task="x")]
+    fleet.service.led_brokers.diagnose_all(is_thorough=True)
+    assert read("old") == read("mail") == broker
+    with pytest.raises(NotFound):
+        read("invoices")

@@ -164,6 +164,7 @@ class QueueFactFinder(UseCases):
         names = (each.name for each in strays if not each.location and not each.has_workers)
         apps = {name: (self._sender(asked, ledger, name) or own_app,) for name in names}
         self._queue_monitor.watch_strays(asked.broker, apps)
+        self._find.note_strays(apps)
 
     def _guesses(self, queues: Sequence[str], ledger: TaskLedger) -> list[str]:
         """Return the names where tasks for some queues may have gone, the likeliest first."""

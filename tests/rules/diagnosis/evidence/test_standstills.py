@@ -274,3 +274,9 @@ def test_a_diagnosis_names_each_recent_period_with_a_drop():
     dropped = tuple(Span(NOW - it - 9, NOW - it, Reason.EVENTS_DROPPED) for it in (400, 200))
     unknown = diagnose(facts(worker(), depth=0, dropped=dropped)).unknown
     assert unknown == tuple(f"some tasks {each.period} ({each.detail})" for each in dropped)
+
+
+def test_a_queue_that_may_have_further_messages_is_not_called_empty():
+    found = diagnose(facts(worker(), depth=0, queue={"depth_doubt": "so"}))
+    assert found.unknown == ("how many messages wait in orders: so",)
+    assert found.state == "0 messages in orders, and possibly more."

@@ -329,10 +329,8 @@ class QueueScreen {
       write(node, words(this.limited.added(usage), this.contents.counts, this.isPaused));
     if (this.hasFailed) return;
     const isStuck = (this.contents.counts?.queued ?? usage.depth) > 0 && usage.consumers === 0 && !this.isPaused;
-    refill(this.panels.trouble, [usage.error, usage.depth_doubt, isStuck, Boolean(usage.rates_max)], () => {
+    refill(this.panels.trouble, [usage.error, isStuck, Boolean(usage.rates_max)], () => {
       if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });
-      if (usage.depth_doubt && !isStuck)
-        return notice({ kind: "warn", title: "More tasks may wait", body: `The depth may be incomplete: ${usage.depth_doubt}.` });
       if (usage.rates_max && !isStuck) return boundsNotice();
       return (
         isStuck &&
