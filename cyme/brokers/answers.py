@@ -12,6 +12,7 @@ from msgspec import structs
 
 from cyme.brokers.interfaces import Control
 from cyme.brokers.moments import moment_of
+from cyme.brokers.priorities import Layout, layout_in
 from cyme.models.celery_versions import VERSION_CHARS_MAX
 from cyme.models.inspection import (
     TASKS_MAX,
@@ -192,6 +193,14 @@ def slots(stats: object) -> int | None:
         case {"pool": {"processes": [_, *others]}}:
             return 1 + len(others)
     return number_in(stats, "pool", "max-concurrency") or None
+
+
+def layout(stats: object) -> Layout | None:
+    """Return how a worker names the lists of Redis, from its answer to ``stats``."""
+    match stats:
+        case {"broker": {"transport_options": options}}:
+            return layout_in(options)
+    return None
 
 
 def pool_name(stats: object) -> str:

@@ -132,8 +132,7 @@ class QueueTasks(UseCases):
     def _broker_of(self, app: str, queue: str) -> Broker:
         record = self._find.app(app)
         self._applications.insist_on(record, STEP_S)
-        _, instance = self._find.direct_or_declared(app, queue)
-        return self._find.broker_of(record if instance is None else instance)
+        return self._find.broker_of_queue(app, queue)
 
     # --- at the broker ---------------------------------------------------------------------------
 
@@ -144,6 +143,8 @@ class QueueTasks(UseCases):
         depth = 0 if figures.is_missing else figures.depth
         if depth is None and figures.error:
             notes.append(f"The queue cannot be read: {figures.error}")
+        if figures.depth_doubt:
+            notes.append(f"The queue may have more messages: {figures.depth_doubt}.")
         places: list[tuple[Stage, str, int | None]] = [(Stage.QUEUED, queue, depth)]
         limits: Sequence[TaskLimit] = ()
         try:
