@@ -71,6 +71,8 @@ def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, 
     shown = page.get_by_role("region", name="Effective settings")
     expect(shown).to_contain_text("Asia/Tokyo application")
     expect(shown).to_contain_text("threads set here")
+    workshop.put("/kiosk/", pool="solo")
+    expect(shown).to_contain_text("solo set here")
     code.write_text("raise ValueError('no key')\n")
     press(shown, "Read again")
     expect(shown).to_contain_text("no key")

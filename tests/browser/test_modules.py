@@ -84,8 +84,9 @@ def test_what_a_form_shows_is_read_as_it_was(page):
 
 
 def test_it_is_not_called_calm_what_could_not_be_looked_at(page):
-    view = """(async () => { const view = m.diagnosisView({ api: { get: async () => given } });
-        await view.ask("orders");
+    view = """(async () => { const api = { get: async () => given };
+        const view = m.diagnosisView({ api, signal: AbortSignal.abort() }, "orders");
+        await view.ask();
         return [view.node.querySelector(".notice").dataset.kind, view.node.textContent]; })()"""
     why = {"findings": [], "ruled_out": [], "unknown": ["redis:// is away"]}
     unsure = {**why, "is_whole": False, "summary": "It could not be found out."}

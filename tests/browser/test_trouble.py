@@ -43,6 +43,7 @@ def test_a_stuck_queue_is_explained_and_gets_a_consumer(workshop, open_page):
     press(page, "Add consumer")
     waiting = page.locator(".stat", has_text="Waiting")
     expect(waiting).to_contain_text(re.compile(r"Waiting\s*0"), timeout=WORKER_MS)
+    expect(why).to_contain_text("night is empty", timeout=WORKER_MS)
 
 
 @pytest.mark.timeout(180)

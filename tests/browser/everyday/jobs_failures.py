@@ -61,6 +61,8 @@ def test_share_a_failure(shop, person):
     else:
         shop.cyme("retry", uuid)
     shop.reaches(uuid, "SUCCESS")
+    expect(person.main.locator(".task-state")).to_have_text("done", timeout=WORKER_MS)
+    expect(person.main.locator(".task-outcome")).not_to_contain_text("MailboxFull")
     page.goto(shared)
     wait_live(page)
     person.reads("MailboxFull('the mailbox is full')", attempts(person).first)

@@ -1,27 +1,36 @@
 /* The effective settings of an app, each with its source: Cyme, the Celery application or a default.
 
-   applicationView(context, name)   -> a node that loads its data and has a reload button */
+   applicationView(context, name)   -> a node that keeps itself current */
 
 import { codeText } from "./release-list.js";
-import { fill, h } from "../dom.js";
+import { h, refill } from "../dom.js";
 import { moment } from "../format.js";
 import { breakable, button, facts, failed, notice } from "../parts.js";
-import { waiting } from "../widgets/waiting.js";
+import { poll, waiting } from "../widgets/waiting.js";
 
 const ORIGINS = { told: "set here", application: "application", default: "default" };
+/** Code may change on the disk without an event. */
+const LOOK_MS = 30_000;
 
-export function applicationView(/** @type {Context} */ { api, signal }, name) {
-  const node = h("div");
+export function applicationView(/** @type {Context} */ { api, live, signal }, name) {
+  const node = h("div", {}, waiting());
+  let looks = 0;
   const load = async () => {
-    fill(node, waiting());
+    const look = ++looks;
     try {
       const application = await api.get(api.path(name, "application"), { signal });
-      fill(node, view(application, load));
+      if (look === looks) refill(node, application, () => view(application, load));
     } catch (error) {
-      if (!signal?.aborted) fill(node, failed(error, load));
+      if (look === looks && !signal.aborted) refill(node, error.message, () => failed(error, load));
     }
   };
-  void load();
+  const isRelease = (/** @type {Schema.EventReply} */ { app, kind }) => app === name && kind.startsWith("release.");
+  const ends = [
+    live.apps.subscribe(({ changed }) => changed.has(name) && node.isConnected && load()),
+    live.events.subscribe((fresh) => fresh.some(isRelease) && node.isConnected && load()),
+  ];
+  signal.addEventListener("abort", () => ends.forEach((end) => end()));
+  poll(signal, LOOK_MS, load, node);
   return node;
 }
 

@@ -13,13 +13,11 @@ import { retryMany } from "../tasks/task-retries.js";
 import { appOptions } from "../widgets/filters.js";
 import { ListPeriod } from "../widgets/hours.js";
 import { styled } from "../widgets/styles.js";
-import { loaded, pause, waiting } from "../widgets/waiting.js";
+import { loaded, poll, waiting } from "../widgets/waiting.js";
 import { followWorkers } from "../workers/follow.js";
 import { arePlain, attachHint } from "../workers/plain.js";
 
 const LOOK_MS = 5_000;
-/** Grouping costs the branch time, so the pause is at least this many times a request. */
-const PAUSE_TIMES = 10;
 /** The title of each state's groups. */
 const TITLES = { FAILURE: "Failures", LOST: "Lost with their workers", CURED: "Done at a retry" };
 const HANDLED_FOR = "30d";
@@ -33,7 +31,7 @@ export async function mount(root, /** @type {Context} */ context) {
   if (context.signal.aborted) return () => {};
   const screen = new FailureList(context);
   fill(root, head, screen.toolbar, screen.gaps.node, screen.body);
-  void screen.follow();
+  poll(context.signal, LOOK_MS, () => screen.look());
   return () => screen.looking.abort();
 }
 
@@ -66,19 +64,11 @@ class FailureList {
     followWorkers(context, () => this.groups && this.#draw());
   }
 
-  async follow() {
-    while (!this.context.signal.aborted) {
-      const began = performance.now();
-      if (!this.groups || !document.hidden) await this.#look();
-      await pause(Math.max(LOOK_MS, PAUSE_TIMES * (performance.now() - began)));
-    }
-  }
-
   #set(changes) {
     Object.assign(this.filters, changes);
     this.context.setQuery(changes);
     this.#options();
-    void this.#look();
+    void this.look();
   }
 
   #options() {
@@ -94,7 +84,7 @@ class FailureList {
     void this.gaps.show({ app, ...this.period.query() });
   }
 
-  async #look() {
+  async look() {
     this.looking.abort();
     const { signal } = (this.looking = new AbortController());
     const query = { ...this.filters, ...this.period.query() };
@@ -108,7 +98,7 @@ class FailureList {
       this.isComplete = replies.every((each) => each.is_complete);
       this.#draw();
     } catch (error) {
-      if (!signal.aborted) refill(this.body, error.message, () => failed(error, () => this.#look()));
+      if (!signal.aborted) refill(this.body, error.message, () => failed(error, () => this.look()));
     }
   }
 
@@ -162,7 +152,7 @@ class FailureList {
   async #retry(failure) {
     const filters = { ...this.filters, failure, arguments: true, deep: true, ...this.period.query() };
     await retryMany(this.context, filters, this.period.words);
-    await this.#look();
+    await this.look();
   }
 
   async #mark(/** @type {Group} */ { id, apps, mark, is_handled: isHandled }) {
@@ -170,6 +160,6 @@ class FailureList {
     const app = apps.length === 1 ? apps[0] : undefined;
     if (isHandled) await api.delete(api.path("cluster", "mutes", mark.id));
     else await api.post(MUTES, { body: { cause: "failure", subject: id, app, until: HANDLED_FOR } });
-    await this.#look();
+    await this.look();
   }
 }

@@ -4,14 +4,16 @@ import { fill, h } from "../dom.js";
 import { likely } from "../diagnosis/finding-lines.js";
 import { muteButton, muteNote, unmuteButton } from "../diagnosis/mutes.js";
 import { plural } from "../format.js";
-import { badge, button, code, failed, notice, panel, screenHead } from "../parts.js";
+import { badge, button, code, failed, notice, panel, screenHead, time } from "../parts.js";
 
 export async function mount(root, /** @type {Context} */ context) {
   const { api, signal } = context;
   const body = h("div", { class: "stack" }, h("p", { class: "quiet", role: "status" }, "Asking the workers…"));
   const load = async () => {
     try {
-      fill(body, partsOf(await api.get("/cluster/review/", { signal }), context, load));
+      const review = await api.get("/cluster/review/", { signal });
+      // A review asks every worker, so the screen does not poll, and shows its age.
+      fill(body, h("p", { class: "quiet" }, "Reviewed ", time(new Date())), partsOf(review, context, load));
     } catch (error) {
       if (!signal.aborted) fill(body, failed(error, load));
     }

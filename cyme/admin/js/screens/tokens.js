@@ -6,6 +6,7 @@ import { badge, button, code, empty, failed, notice, screenHead, time } from "..
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
+import { poll } from "../widgets/waiting.js";
 
 const ROLES = [
   ["viewer", "viewer: read-only"],
@@ -15,6 +16,8 @@ const ROLES = [
 ];
 const RANK = { viewer: 1, support: 2, operator: 3, admin: 4 };
 const TONES = { viewer: "idle", support: "idle", operator: "info", admin: "warn" };
+
+const LOOK_MS = 10_000;
 
 export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;
@@ -144,7 +147,7 @@ class TokensScreen {
       h("div", { class: "toolbar" }, this.many.node, this.#missing),
       this.table.node,
     );
-    void this.#load();
+    poll(this.#context.signal, LOOK_MS, () => this.#load());
   }
 
   stop() {

@@ -11,14 +11,12 @@ import { callLine } from "../tasks/call-text.js";
 import { missingPeriods } from "../tasks/missing-periods.js";
 import { progressText, taskBadge } from "../tasks/task-view.js";
 import { ListPeriod } from "../widgets/hours.js";
-import { loaded, pause, waiting } from "../widgets/waiting.js";
+import { loaded, poll, waiting } from "../widgets/waiting.js";
 import { followWorkers } from "../workers/follow.js";
 import { arePlain, attachHint, WHOLE_WORKFLOWS } from "../workers/plain.js";
 import { idColumn } from "./tasks/table.js";
 
 const LOOK_MS = 3_000;
-/** The list costs the branch time, so the pause is at least this many times a request. */
-const PAUSE_TIMES = 10;
 const PAGE = 25;
 /** A reply may be short, so the screen asks up to this many times to fill a page. */
 const REQUESTS_MAX = 4;
@@ -92,14 +90,8 @@ export async function mount(root, /** @type {Context} */ context) {
     context.setQuery(changes);
     return look();
   };
-  const follow = async () => {
-    while (!signal.aborted) {
-      const began = performance.now();
-      // The older rows would go with the next look.
-      if (!page || !(document.hidden || showsOlder)) await look(null, Boolean(page));
-      await pause(Math.max(LOOK_MS, PAUSE_TIMES * (performance.now() - began)));
-    }
-  };
+  // The older rows would go with the next look.
+  const refresh = () => showsOlder || look(null, Boolean(page));
 
   const table = workflowTable(context, () =>
     nothing(page, Object.values({ ...filters, ...period.query() }).some(Boolean)),
@@ -150,7 +142,7 @@ export async function mount(root, /** @type {Context} */ context) {
     ),
     hint,
   );
-  void follow();
+  poll(signal, LOOK_MS, refresh);
   return () => {
     looking.abort();
     table.destroy();

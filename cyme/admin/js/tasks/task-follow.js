@@ -1,4 +1,4 @@
-/* Follows one task until it reaches a final state.
+/* Follows one task, also after its end, because it may run again.
 
    const follow = new TaskFollow(context, { app, uuid, changed(state) {} });    app: "" where it is not known
    follow.node          the state, the error or the result, and the times
@@ -6,7 +6,7 @@
    follow.story         the other facts
    follow.close() */
 
-import { fill, h, write } from "../dom.js";
+import { fill, h, refill, write } from "../dom.js";
 import { duration, millis } from "../format.js";
 import { button, facts, failed, link, notice, time } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
@@ -17,13 +17,14 @@ import { progressView } from "./task-progress.js";
 import { taskTimeline } from "./task-timeline.js";
 import { failureView, isFinal, progressText, resultView, shownState, taskBadge } from "./task-view.js";
 import { hasOutcome, taskValues } from "./task-values.js";
-import { pause } from "../widgets/waiting.js";
+import { pause, poll } from "../widgets/waiting.js";
 import { arePlain, attachHint } from "../workers/plain.js";
 
 /** A request waits only briefly for the result, as all tabs share six connections. */
 const WAIT_S = 0.3;
 const PAUSE_MS = 2_000;
 const LOOK_MS = 1_000;
+const ENDED_LOOK_MS = 5_000;
 const LOOKS_MAX = 5;
 const DEADLINE = 504;
 const FORBIDDEN = 403;
@@ -33,11 +34,16 @@ const ATTACHING =
 export class TaskFollow {
   #abort = new AbortController();
   #refusal = null;
+  /** @type {Error} Why the result cannot be read. */
+  #problem = null;
+  /** Whether the task has run again, so that the result is read anew at its end. */
+  #isResultDue = false;
 
   constructor(
     /** @type {Context} */ context,
     /** @type {{ app: string, uuid: string, changed?: (state: string) => void }} */ { app, uuid, changed = () => {} },
   ) {
+    context.signal.addEventListener("abort", () => this.close());
     this.api = context.api;
     this.live = context.live;
     this.app = app;
@@ -58,7 +64,12 @@ export class TaskFollow {
     const parts = [head, this.progress, this.outcome, this.values.node, this.timeline.node];
     this.node = h("div", { class: "task-follow" }, parts);
     if (app) void this.#wait();
-    void this.#look();
+    const hasEnded = () => isFinal(this.state) && isFinal(this.sighting?.state ?? this.state);
+    poll(
+      this.#abort.signal,
+      () => (hasEnded() ? ENDED_LOOK_MS : LOOK_MS),
+      () => this.#look(),
+    );
   }
 
   get isPlain() {
@@ -76,10 +87,11 @@ export class TaskFollow {
           query: { timeout: WAIT_S },
           signal: this.#abort.signal,
         });
-        this.#end(result);
+        await this.#end(result);
         return;
       } catch (error) {
         if (this.#abort.signal.aborted) return;
+        this.#problem = null;
         if (error.status === DEADLINE) {
           this.#showState(/** @type {Schema.Problem} */ (error.rest)?.state);
           await this.#untilAskedAgain();
@@ -88,14 +100,12 @@ export class TaskFollow {
             title: "Viewers do not see results",
             body: "Log in with the role support or operator to see the result of this task.",
           });
-          fill(this.outcome, this.#failure(), this.#refused());
-          return;
-        } else if (error.status >= 400 && error.status < 500) {
-          fill(this.outcome, this.#failure(), failed(error));
-          this.close();
+          this.#showOutcome();
           return;
         } else {
-          fill(this.outcome, this.#failure(), failed(error));
+          this.#problem = error;
+          this.#showOutcome();
+          if (error.status >= 400 && error.status < 500) return;
           await pause(PAUSE_MS);
         }
       }
@@ -110,33 +120,42 @@ export class TaskFollow {
     }
   }
 
-  /** Polls the task's history until the task has ended. */
+  /** Reads the task's history. */
   async #look() {
+    // The task may have no events. Its result is still read by its id.
+    const seen = await this.#seen(this.#abort.signal).catch(() => undefined);
+    const before = this.sighting;
     if (this.#abort.signal.aborted) return;
-    try {
-      this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
-      this.#showState(this.sighting?.state);
-    } catch {
-      // The task may have no events. Its result is still read by its id.
+    this.sighting = seen ?? before;
+    // An unchanged end is not drawn again, so that its text stays selected.
+    if (isFinal(this.state) && JSON.stringify(before) === JSON.stringify(this.sighting)) return;
+    if (before && hasRunAgain(before, this.sighting)) {
+      this.state = this.sighting.state;
+      this.#isResultDue ||= Boolean(this.result);
+      this.result = undefined;
     }
-    if (isFinal(this.state)) return;
-    await pause(LOOK_MS);
-    void this.#look();
+    this.#showState(this.sighting?.state);
+    // Until that end, the result backend may have the earlier result.
+    if (this.#isResultDue && isFinal(this.state)) {
+      this.#isResultDue = false;
+      void this.#wait();
+    }
   }
 
   /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
-    const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
-    const found = await this.api.get("/cluster/tasks/", { query, signal });
-    if (!found.some((task) => task.uuid === this.uuid)) return undefined;
+    if (!this.sighting) {
+      const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
+      const found = await this.api.get("/cluster/tasks/", { query, signal });
+      if (!found.some((task) => task.uuid === this.uuid)) return undefined;
+    }
     return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
   }
 
   #showState(state) {
     if (state && !isFinal(this.state)) this.state = state;
     this.draw();
-    if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
-    else if (!this.result) fill(this.outcome, this.#failure(), this.#refused());
+    this.#showOutcome();
   }
 
   draw() {
@@ -224,18 +243,22 @@ export class TaskFollow {
   async #end(/** @type {Schema.MaskedResultReply} */ result) {
     this.state = result.state;
     this.result = result;
-    await this.#lookOnceMore();
-    this.#showOutcome();
-    // The result may arrive before the event that ends the last attempt.
-    for (let looks = 0; looks < LOOKS_MAX && this.sighting && !isFinal(this.sighting.state); looks += 1) {
-      await pause(LOOK_MS);
-      await this.#lookOnceMore();
-      this.#showOutcome();
-    }
-    this.close();
+    this.#problem = null;
+    await this.#look();
+    if (!this.#abort.signal.aborted) this.#showState();
   }
 
   #showOutcome() {
+    const { result, sighting: seen } = this;
+    const signature = [this.state, result, seen && [seen.exception, seen.traceback, seen.arguments_note]];
+    refill(this.outcome, [signature, this.#problem?.message, Boolean(this.#refusal)], () => {
+      if (result) return this.#resultView();
+      if (this.#problem) return [this.#failure(), failed(this.#problem)];
+      return isFinal(this.state) ? [this.#failure(), this.#refused()] : this.#waiting();
+    });
+  }
+
+  #resultView() {
     const { result } = this;
     const lacksError = result.state === "FAILURE" && result.result === null;
     const reveal = button("Reveal the result", {
@@ -243,11 +266,7 @@ export class TaskFollow {
       title: "Show it without masks. The audit records that.",
       run: () => this.#reveal(),
     });
-    fill(
-      this.outcome,
-      lacksError ? this.#failure() : hasOutcome(result) && resultView(result),
-      result.is_masked && reveal,
-    );
+    return [lacksError ? this.#failure() : hasOutcome(result) && resultView(result), result.is_masked && reveal];
   }
 
   async #reveal() {
@@ -256,13 +275,9 @@ export class TaskFollow {
     this.#showOutcome();
     this.draw();
   }
+}
 
-  async #lookOnceMore() {
-    try {
-      this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
-    } catch {
-      // The history is optional once the result has arrived.
-    }
-    if (!this.#abort.signal.aborted) this.draw();
-  }
+function hasRunAgain(/** @type {Schema.TaskDetailsReply} */ before, /** @type {Schema.TaskDetailsReply} */ now) {
+  const hasNewAttempt = now.attempts?.at(-1)?.number > before.attempts?.at(-1)?.number;
+  return isFinal(before.state) && (now.state !== before.state || hasNewAttempt);
 }

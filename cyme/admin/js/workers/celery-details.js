@@ -4,7 +4,7 @@
 
 import { fill, h } from "../dom.js";
 import { moment, NOTHING } from "../format.js";
-import { button, failed, link, panel, tabs } from "../parts.js";
+import { button, failed, link, panel, tabs, time } from "../parts.js";
 import { staticTable } from "../table/table-static.js";
 import { toast } from "../toast.js";
 import { field, openDialog } from "../widgets/dialog.js";
@@ -37,12 +37,18 @@ const PARAMETERS = [
 export function celeryDetails(/** @type {Context} */ context, node) {
   const { api, href, session, signal } = context;
   const content = h("div", { class: "stack" }, waiting());
+  // Each look sends the worker several commands, so the panel does not poll, and shows its age.
+  const note = h("span");
   let details = null;
   let chosen = "Pool";
   const show = () => details && fill(content, views(details, href)[chosen]());
   const look = () =>
     api.get(api.path("cluster", "unmanaged-workers", node), { signal }).then(
-      (found) => ((details = found), show()),
+      (found) => {
+        details = found;
+        fill(note, "Asked ", time(new Date()));
+        show();
+      },
       (error) => signal.aborted || fill(content, failed(error, look)),
     );
   const options = ["Pool", "Broker", "Queues", "Tasks", "Limits", "Settings", "System"].map((each) => [each, each]);
@@ -57,7 +63,7 @@ export function celeryDetails(/** @type {Context} */ context, node) {
     session.may("operator") && button("Send a command", { small: true, run: control }),
   ];
   void look();
-  return panel({ title: "Celery's details", actions }, h("div", { class: "stack" }, bar, content));
+  return panel({ title: "Celery's details", note, actions }, h("div", { class: "stack" }, bar, content));
 }
 
 function views(

@@ -449,10 +449,8 @@ class QueueScreen {
     if (task) this.context.go(this.context.href("tasks", task.app, task.uuid));
   }
 
-  async #diagnose() {
-    const view = diagnosisView(this.context);
-    fill(this.panels.diagnosis, panel({ title: "Diagnosis" }, view.node));
-    await view.ask(this.name);
+  #diagnose() {
+    fill(this.panels.diagnosis, panel({ title: "Diagnosis" }, diagnosisView(this.context, this.name).node));
   }
 
   #consumer(/** @type {"put" | "delete"} */ verb, name) {

@@ -8,7 +8,7 @@ import { badge, link, panel, time } from "../../parts.js";
 import { appColumn, figureColumn } from "../../table/columns.js";
 import { shortTable } from "../../table/table-short.js";
 import { taskBadge } from "../../tasks/task-view.js";
-import { pause } from "../../widgets/waiting.js";
+import { poll } from "../../widgets/waiting.js";
 
 const LOOK_MS = 15_000;
 
@@ -46,18 +46,13 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     table.node,
   );
   node.hidden = true;
-  const follow = async () => {
-    while (!signal.aborted) {
-      // The shell's banner reports an unreachable branch.
-      const rows = !document.hidden && (await api.get("/cluster/periodic-tasks/", { signal }).catch(() => null));
-      if (rows) {
-        table.setRows(rows);
-        node.hidden = !rows.length;
-        changed();
-      }
-      await pause(LOOK_MS);
-    }
-  };
-  void follow();
+  poll(signal, LOOK_MS, async () => {
+    // The shell's banner reports an unreachable branch.
+    const rows = await api.get("/cluster/periodic-tasks/", { signal }).catch(() => null);
+    if (!rows) return;
+    table.setRows(rows);
+    node.hidden = !rows.length;
+    changed();
+  });
   return { node, areThere: () => !node.hidden };
 }

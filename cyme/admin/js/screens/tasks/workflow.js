@@ -8,15 +8,13 @@ import { callLine } from "../../tasks/call-text.js";
 import { isFinal, progressText, taskBadge, taskTone } from "../../tasks/task-view.js";
 import { toast } from "../../toast.js";
 import { confirm } from "../../widgets/dialog.js";
-import { pause, waiting } from "../../widgets/waiting.js";
+import { poll, waiting } from "../../widgets/waiting.js";
 import { styled } from "../../widgets/styles.js";
 import { followWorkers } from "../../workers/follow.js";
 import { arePlain, attachHint, WHOLE_WORKFLOWS } from "../../workers/plain.js";
 
 const LOOK_MS = 1_000;
 const ENDED_LOOK_MS = 5_000;
-/** A large workflow costs the branch time, so the pause is at least this many times a request. */
-const PAUSE_TIMES = 10;
 const MEMBERS = [10, 50, 500];
 const CONFLICT = 409;
 const SPANS = { wait: "Waited", run: "Took", try: "An earlier attempt took" };
@@ -72,17 +70,14 @@ export async function mount(root, /** @type {Context} */ context) {
     },
   });
   resume.hidden = true;
-  const follow = async () => {
-    while (!signal.aborted) {
-      const began = performance.now();
-      let pauseMs = ENDED_LOOK_MS;
-      try {
-        const { progress } = await look();
-        if (progress.succeeded + progress.failed + progress.not_sent < progress.total) pauseMs = LOOK_MS;
-      } catch (error) {
-        if (!signal.aborted) refill(body, error.message, () => failed(error));
-      }
-      await pause(Math.max(pauseMs, PAUSE_TIMES * (performance.now() - began)));
+  let isOpen = false;
+  const refresh = async () => {
+    isOpen = false;
+    try {
+      const { progress } = await look();
+      isOpen = progress.succeeded + progress.failed + progress.not_sent < progress.total;
+    } catch (error) {
+      if (!signal.aborted) refill(body, error.message, () => failed(error));
     }
   };
 
@@ -96,7 +91,7 @@ export async function mount(root, /** @type {Context} */ context) {
     screenHead({ title: "Workflow", lead: summary, badge: state, back, actions: [resume] }),
     h("div", { class: "flow-screen" }, refusal, panel({ title: "Steps", actions: [legend()] }, body), hint),
   );
-  void follow();
+  poll(signal, () => (isOpen ? LOOK_MS : ENDED_LOOK_MS), refresh);
   return () => {};
 }
 

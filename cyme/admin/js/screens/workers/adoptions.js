@@ -3,7 +3,7 @@
    adoptionList(context)      -> a node that follows them until the screen is left */
 
 import { h, refill } from "../../dom.js";
-import { pause } from "../../widgets/waiting.js";
+import { poll } from "../../widgets/waiting.js";
 import { adoptionNotice } from "../../workers/adoption.js";
 
 const POLL_MS = 15_000;
@@ -14,16 +14,15 @@ const UNDER_WAY = ["starting", "stopping", "stopped"];
 
 export function adoptionList(/** @type {Context} */ { api, signal }) {
   const node = h("div", { class: "stack adoptions" });
-  const follow = async () => {
-    while (!signal.aborted) {
-      // On an error, keep the last list. The shell reports an unreachable branch.
-      const adoptions = await api.get("/cluster/adoptions/", { signal }).catch(() => null);
-      const shown = adoptions?.filter(isCurrent);
-      if (shown) refill(node, shown, () => shown.map(adoptionNotice));
-      await pause(shown?.some(isUnderWay) ? ADOPTING_POLL_MS : POLL_MS);
-    }
+  /** @type {Schema.AdoptionReply[]} */
+  let shown = [];
+  const look = async () => {
+    // On an error, keep the last list. The shell reports an unreachable branch.
+    const adoptions = await api.get("/cluster/adoptions/", { signal }).catch(() => null);
+    shown = adoptions?.filter(isCurrent) ?? shown;
+    refill(node, shown, () => shown.map(adoptionNotice));
   };
-  void follow();
+  poll(signal, () => (shown.some(isUnderWay) ? ADOPTING_POLL_MS : POLL_MS), look);
   return node;
 }
 

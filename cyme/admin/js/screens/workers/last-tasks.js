@@ -1,10 +1,12 @@
 /* The tasks that a worker had started and not finished when it ended. */
 
-import { fill, h } from "../../dom.js";
+import { h, refill } from "../../dom.js";
 import { failed, link, panel, time } from "../../parts.js";
 import { callLine } from "../../tasks/call-text.js";
 import { taskBadge } from "../../tasks/task-view.js";
-import { waiting } from "../../widgets/waiting.js";
+import { poll, waiting } from "../../widgets/waiting.js";
+
+const LOOK_MS = 5_000;
 
 export function lastTasks(/** @type {Context} */ { api, href, signal }, /** @type {string} */ node) {
   const body = h("div", {}, waiting());
@@ -21,11 +23,13 @@ export function lastTasks(/** @type {Context} */ { api, href, signal }, /** @typ
     try {
       const tasks = await api.get("/cluster/tasks/", { query: { worker: node, state: "STARTED,LOST" }, signal });
       const none = "The history has no unfinished task of this worker. One that ran again elsewhere is not listed.";
-      fill(body, tasks.length ? h("ul", { class: "row-list" }, tasks.map(row)) : h("p", { class: "quiet-note" }, none));
+      refill(body, tasks, () =>
+        tasks.length ? h("ul", { class: "row-list" }, tasks.map(row)) : h("p", { class: "quiet-note" }, none),
+      );
     } catch (error) {
-      if (!signal.aborted) fill(body, failed(error, look));
+      if (!signal.aborted) refill(body, error.message, () => failed(error, look));
     }
   };
-  void look();
+  poll(signal, LOOK_MS, look, body);
   return panel({ title: "What it was running" }, body);
 }
