@@ -153,3 +153,12 @@ def test_the_page_learns_which_pools_can_grow():
 
 def test_the_page_gets_no_empty_attributes_of_a_parameter():
     assert all(all(each.values()) for each in exported("PARAMETERS")["app"])
+
+
+def test_a_script_loses_its_block_comments_and_keeps_its_code_and_its_lines():
+    source = (resources.files("cyme.admin") / "js/tasks/task-follow.js").read_text().splitlines()
+    served = page_files()["js/tasks/task-follow.js"].content.decode().splitlines()
+    changed = [before for before, after in zip(source, served, strict=True) if before != after]
+    assert changed[0].startswith("/* Follows")
+    assert "    /** @type {Context} */ context," in served
+    assert "export class TaskFollow {" in served

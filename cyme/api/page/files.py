@@ -31,11 +31,12 @@ INDEX = "index.html"
 #: A prefix becomes part of the page's markup, and must not lead to another host (``//host``).
 _PREFIX = re.compile(r"(/[\w~-][\w.~-]*)*", re.ASCII)
 
-#: This style sheet imports the others. The branch joins them without their comments, which more
-#: than halves their size on the wire.
+#: This style sheet imports the others. The branch joins them.
 STYLES = "css/page.css"
 _IMPORT = re.compile(rb'^@import "([\w-]+\.css)";$', re.MULTILINE)
-_COMMENT = re.compile(rb"^ */\*.*?\*/$", re.MULTILINE | re.DOTALL)
+
+#: A block comment on lines of its own. Styles and scripts are served without these.
+_COMMENT = re.compile(rb"^ */\*(?:[^*]|\*(?!/))*\*/$", re.MULTILINE)
 
 #: Only files with these suffixes are served.
 _TYPES = {
@@ -79,6 +80,11 @@ class PageFile:
         return gzip.compress(self.content, mtime=0)
 
 
+def _served(path: Path) -> bytes:
+    """Return a file without its block comments. Its lines keep their numbers."""
+    return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), path.read_bytes())
+
+
 @functools.cache
 def page_files() -> Mapping[str, PageFile]:
     """Return the page's files by their path below ``/admin/static/``, with the digest and without.
@@ -87,7 +93,7 @@ def page_files() -> Mapping[str, PageFile]:
     """
     room = Path(str(resources.files("cyme.admin")))
     files = {
-        each.relative_to(room).as_posix(): PageFile(_TYPES[each.suffix], each.read_bytes())
+        each.relative_to(room).as_posix(): PageFile(_TYPES[each.suffix], _served(each))
         for each in sorted(room.rglob("*"))
         if each.suffix in _TYPES
     }
@@ -95,7 +101,7 @@ def page_files() -> Mapping[str, PageFile]:
     styles = _IMPORT.sub(
         lambda name: files[f"css/{name[1].decode()}"].content, files[STYLES].content
     )
-    files[STYLES] = PageFile(_TYPES[".css"], _COMMENT.sub(b"", styles))
+    files[STYLES] = PageFile(_TYPES[".css"], styles)
     tags = "".join(file.tag for file in files.values())
     digest = hashlib.sha256(tags.encode()).hexdigest()[:16]
     index = files[INDEX]
