@@ -185,11 +185,15 @@ def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
     period = {"since": "2030-01-31T09:00:00Z", "until": "2030-01-31T09:41:00Z"}
     reply = {"missing_periods": [{**period, "reason": "dropped", "detail": "too many came"}]}
     page.route("**/cluster/tasks/missing/*", lambda route: route.fulfill(json=reply))
-    for screen in ("tasks", "workflows", "performance"):
+    for screen in ("tasks", "workflows", "failures", "performance"):
         page.evaluate(GO, f"/admin/{screen}")
         expect(page.get_by_role("heading", level=1)).to_have_text(screen.title())
         expect(page.locator(".missing-periods")).to_contain_text("too many came")
-    reply["missing_periods"][0]["reason"] = "rows-dropped"
+    reply["missing_periods"].append({**period, "reason": "events-off", "detail": "they were off"})
+    page.evaluate(GO, "/admin/")
+    expect(page.locator(".missing-periods")).to_contain_text("may be too low, because of 1 period")
+    expect(page.locator(".missing-periods")).to_contain_text("they were off")
+    reply["missing_periods"] = [{**period, "reason": "rows-dropped", "detail": "too fast"}]
     page.watch.allow("reply: GET .*name=shop.add.*: 404")
     page.evaluate(GO, "/admin/performance/task?name=shop.add")
     expect(page.locator(".missing-periods")).to_contain_text("The lists lack successful tasks")

@@ -81,13 +81,13 @@ class FailureList {
       name && choice("name", "Task", [["", "All tasks"], name]),
       this.period.select(),
     ]);
-    void this.gaps.show({ app, ...this.period.query() });
   }
 
   async look() {
     this.looking.abort();
     const { signal } = (this.looking = new AbortController());
     const query = { ...this.filters, ...this.period.query() };
+    void this.gaps.show({ app: this.filters.app, ...this.period.query() });
     const ask = async (state) => {
       const reply = await this.context.api.get("/cluster/failures/", { query: { ...query, state }, signal });
       return { ...reply, groups: reply.groups.map((group) => ({ ...group, state })) };

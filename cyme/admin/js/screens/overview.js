@@ -18,6 +18,7 @@ import {
 import { limitedTasks } from "../apps/limited-tasks.js";
 import { link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
+import { missingCounts } from "../tasks/missing-periods.js";
 import { periodOf, periodSelect } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
@@ -28,8 +29,10 @@ const EVENTS_SHOWN = 8;
 const REGRESSIONS_SHOWN = 5;
 const REGRESSIONS_MS = 60_000;
 const REVIEW_DELAY_MS = 2000;
-/** Tasks are counted for this long, so the guide does not come back when the counts fall to zero. */
-const NEW_FOR_MS = 10 * 60_000;
+/** The vitals count the tasks of this many seconds. */
+const COUNTED_S = 600;
+/** So the guide does not come back when the counts fall to zero. */
+const NEW_FOR_MS = COUNTED_S * 1000;
 const STATES = [
   "running",
   "starting",
@@ -79,6 +82,7 @@ export async function mount(root, /** @type {Context} */ context) {
     reviewLine(context),
     regressions(context),
     missing.node,
+    missingCounts(context, COUNTED_S),
     figures.node,
     workers?.node,
     chart.node,
@@ -303,7 +307,7 @@ function throughput(/** @type {Context} */ context) {
     const latest = live.events.all().find((event) => event.kind.startsWith("release."))?.id;
     if (latest === annotated) return;
     annotated = latest;
-    chart.annotate(await releaseAnnotations(context, { since: 600 }));
+    chart.annotate(await releaseAnnotations(context, { since: COUNTED_S }));
   };
   return {
     node,

@@ -56,7 +56,7 @@ export async function mount(root, /** @type {Context} */ context) {
     looking.abort();
     const own = (looking = new AbortController());
     showsOlder = Boolean(cursor);
-    if (!isRefresh) void gaps.show({ app: filters.app, ...period.query() });
+    void gaps.show({ app: filters.app, ...period.query() });
     const found = new Map(cursor ? rows : []);
     const wanted = found.size + PAGE;
     try {

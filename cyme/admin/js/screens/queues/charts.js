@@ -6,12 +6,15 @@ import { seriesChart } from "../../widgets/chart.js";
 import { h, refill } from "../../dom.js";
 import { millis } from "../../format.js";
 import { failed, panel } from "../../parts.js";
+import { missingPeriods } from "../../tasks/missing-periods.js";
 import { perMinute } from "../../tasks/task-rates.js";
+import { poll } from "../../widgets/waiting.js";
 
 const MINUTES = 60;
 const LOOK_MS = 20_000;
 
-export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) {
+export function queueCharts(/** @type {Context} */ context, app, queue) {
+  const { api, signal } = context;
   const depth = seriesChart({
     label: "Messages in the queue",
     height: 130,
@@ -27,7 +30,9 @@ export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) 
     ],
   });
   const trouble = h("div", { class: "trouble" });
+  const gaps = missingPeriods(context);
   const look = async () => {
+    void gaps.show({ app, since: String(MINUTES * 60) });
     try {
       const { points } = await api.get("/cluster/tasks/series/", { query: { app, queue, hours: 1 }, signal });
       const known = new Map(points.map((point) => [millis(point.at) / 1000, point]));
@@ -44,13 +49,12 @@ export function queueCharts(/** @type {Context} */ { api, signal }, app, queue) 
       if (!signal.aborted) refill(trouble, error.message, () => failed(error, look));
     }
   };
-  const timer = setInterval(() => document.hidden || look(), LOOK_MS);
-  signal.addEventListener("abort", () => clearInterval(timer));
-  void look();
+  poll(signal, LOOK_MS, look);
   return h(
     "div",
     { class: "stack" },
     trouble,
+    gaps.node,
     h(
       "div",
       { class: "columns" },
