@@ -45,3 +45,6 @@ def test_what_waits_behind_a_pause_is_called_paused(workshop, open_page):
     expect(page.get_by_text("The task mail is paused")).to_be_visible()
     page.evaluate(GO, "/admin/queues")
     expect(page.get_by_role("row").filter(has_text="postcards")).to_contain_text("+ 7 paused")
+    limits[0] |= {"is_paused": False, "paused": 0}
+    page.evaluate(GO, "/admin/apps/facts")
+    expect(page.get_by_role("region", name="Queues")).to_contain_text("waiting + 7 for a limit")

@@ -108,7 +108,15 @@ const FRESH_S = 7;
 /** Returns how many tasks wait, in a queue and at its workers. */
 export function waitingText(/** @type {QueueUsage} */ usage) {
   const age = usage?.age_s > FRESH_S ? ` (${duration(usage.age_s)} ago)` : "";
-  return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
+  return count(usage?.waiting) + age + heldBackText(usage);
+}
+
+/** Returns the tasks that wait beside a queue, as " + 5 for a limit + 2 paused". */
+export function heldBackText(/** @type {QueueUsage} */ usage) {
+  const { limited = 0, paused = 0 } = usage ?? {};
+  const more = (number, why) => (number ? ` + ${count(number)} ${why}` : "");
+  if (paused === null) return more(limited, "for a limit or a pause");
+  return more(limited - paused, "for a limit") + more(paused, "paused");
 }
 
 /** Returns a clause about a queue without known consumers. A relayed broker hides workers that Cyme did not start. */

@@ -20,6 +20,7 @@
        events.all()   events.subscribe((fresh) => {})  -> unsubscribe; fresh: newest first
    live.usage(name)      the vitals of an instance, or undefined
    live.queueUsage(app, name)   the vitals of a queue, or undefined
+   live.isPaused({ app, name })   whether a queue is paused
    live.ready            a promise: the first lists have loaded or failed
    live.failures         the load errors, by store ("instances": Problem)
    live.reload()         loads the lists again
@@ -128,6 +129,10 @@ class Live {
   queueUsage(app, name) {
     this.#index();
     return this.#queueUsage.get(`${app}/${name}`);
+  }
+
+  isPaused(/** @type {Named} */ { app, name }) {
+    return Boolean(this.apps.get(app)?.paused_queues?.includes(name));
   }
 
   runningWorkers(app = "") {

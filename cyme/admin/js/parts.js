@@ -383,6 +383,11 @@ export function time(at, form = "ago") {
   return node;
 }
 
+/** The mark beside the name of a paused queue. */
+export function pausedBadge(/** @type {Live} */ live, /** @type {Named} */ queue) {
+  return live.isPaused(queue) && [" ", badge("paused", "warn", "Workers take no messages from this queue")];
+}
+
 export function refreshTimes() {
   for (const kept of times) {
     const node = kept.deref();

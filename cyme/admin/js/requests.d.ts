@@ -86,7 +86,7 @@ type QueueRow = Named & Partial<Schema.ListedQueueReply> & { is_own?: boolean };
 type ScheduleRow = Schema.ScheduleReply & { runs_at?: number };
 
 /** The vitals of a queue, to which a screen may add the number of tasks that wait for a limit. */
-type QueueUsage = Schema.QueueVitalsReply & { limited?: number };
+type QueueUsage = Schema.QueueVitalsReply & { limited?: number; paused?: number };
 
 /** The figures of a task name, with the span that was asked for, or why there are none. */
 type NamePerformance = Schema.NamePerformanceReply & { absence?: string };

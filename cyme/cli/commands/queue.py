@@ -254,9 +254,9 @@ _ONLY = option(
 @command(
     "pause",
     "Pause a queue, a task or a schedule until 'cyme resume'. No worker of the app consumes from a "
-    "paused queue, so its messages wait. The calls of a paused task wait at the broker, while the "
-    "rest of their queue goes on. A paused schedule does not run, and does not catch up on the "
-    "runs that it missed.",
+    "paused queue, but the workers still run the tasks that they hold. The calls of a paused task "
+    "wait at the broker, while the rest of their queue goes on. A paused schedule does not run, "
+    "and does not catch up on the runs that it missed.",
     """
     cyme pause orders -a shop
     cyme pause task shop.send_mail -a shop

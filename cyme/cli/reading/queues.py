@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
 from cyme.cli.reading.cluster import vitals
-from cyme.cli.reading.lookup import rows_in_apps
+from cyme.cli.reading.lookup import rows_in, rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import LimitRow, QueueRow, infos
 from cyme.cli.task_pauses import pause_text
@@ -44,7 +44,19 @@ def read_queues(session: Session, row_filter: RowFilter) -> list[QueueRow]:
         theirs = [row for (of, _), row in by_name.items() if of and session.app in {None, of}]
         rows = sorted([*rows, *theirs], key=lambda row: (row.app, row.name))
     limits = limits_at_hand(session) if rows else []
-    return [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
+    rows = [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
+    return _with_pauses(session, rows)
+
+
+def _with_pauses(session: Session, rows: list[QueueRow]) -> list[QueueRow]:
+    apps = rows_in(session.client.apps, ()) if rows else []
+    paused = {(app.name, name) for app in apps for name in app.paused_queues}
+
+    def marked(row: QueueRow) -> QueueRow:
+        trouble = "; ".join(filter(None, ("it is paused", row.trouble)))
+        return QueueRow({**row, "trouble": trouble})
+
+    return [marked(row) if (row.app, row.name) in paused else row for row in rows]
 
 
 def _queue_vitals(

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 from playwright.sync_api import expect
 
+from tests.browser.actions import GO
 from tests.browser.everyday.shop import STEP_S, new_order
 from tests.waiting import eventually
 
@@ -115,7 +116,15 @@ def test_pause_a_queue(shop, person):
     person.reads("The queue is paused")
     uuid = held_task(shop, "total", "queued")
     expect(panel(person, "Waiting tasks")).to_contain_text("1 in the queue", timeout=STEP_MS)
+    person.reads("They still run")
+    assert "it is paused" in shop.cyme("get", "queues").out
+    address = person.page.url
+    for screen in ("", "queues", f"apps/{shop.app}"):
+        person.page.evaluate(GO, f"/admin/{screen}")
+        link = person.main.locator(f'a[href$="/queues/{shop.app}/{shop.queue}"]')
+        expect(link.locator("..").get_by_text("paused", exact=True)).to_be_visible()
 
+    person.page.goto(address)
     person.press("Resume")
     shop.reaches(uuid, "SUCCESS")
 

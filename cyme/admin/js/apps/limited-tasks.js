@@ -2,7 +2,7 @@
 
    const limited = limitedTasks(context, changed)     asks with each vitals, until the screen closes
    limited.waiting            the number in the cluster
-   limited.added(usage)       the vitals of a queue, with its number as "limited" */
+   limited.added(usage)       the vitals of a queue, with its "limited" tasks and the "paused" among them */
 
 export function limitedTasks(/** @type {Context} */ { api, live, signal }, changed) {
   /** @type {Schema.LimitReply[]} */
@@ -31,7 +31,23 @@ export function limitedTasks(/** @type {Context} */ { api, live, signal }, chang
     get waiting() {
       return sum((each) => each.waiting);
     },
-    added: (/** @type {Schema.QueueVitalsReply} */ usage) =>
-      usage && { ...usage, limited: sum((each) => each.app === usage.app && each.waiting_by_queue?.[usage.name]) },
+    added: (/** @type {Schema.QueueVitalsReply} */ usage) => {
+      if (!usage) return usage;
+      const limited = sum((each) => each.app === usage.app && each.waiting_by_queue?.[usage.name]);
+      return { ...usage, limited, paused: pausedIn(limits, usage) };
+    },
   };
+}
+
+/** Returns how many tasks of a queue are paused; null if that is not known. */
+function pausedIn(/** @type {Schema.LimitReply[]} */ limits, /** @type {QueueUsage} */ usage) {
+  let total = 0;
+  for (const limit of limits) {
+    const here = limit.app === usage.app && limit.waiting_by_queue?.[usage.name];
+    if (!here || !limit.paused) continue;
+    // A limit counts its paused tasks only for all queues together.
+    if (here < limit.waiting && limit.paused < limit.waiting) return null;
+    total += Math.min(here, limit.paused);
+  }
+  return total;
 }

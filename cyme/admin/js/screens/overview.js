@@ -16,7 +16,7 @@ import {
   waitingText,
 } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
-import { link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
+import { link, meter, notice, panel, pausedBadge, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
 import { missingCounts } from "../tasks/missing-periods.js";
 import { periodOf, periodSelect } from "../widgets/periods.js";
@@ -359,6 +359,7 @@ function states(/** @type {Context} */ { live, href }) {
 
 function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: QueueUsage) => QueueUsage} */ completed) {
   let deepest = 1;
+  const isUnserved = (/** @type {QueueUsage} */ row) => row.consumers === 0 && row.depth > 0 && !live.isPaused(row);
   const table = shortTable({
     label: "Deepest queues",
     key: (row) => `${row.app}/${row.name}`,
@@ -368,10 +369,11 @@ function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: Queu
         id: "name",
         label: "Queue",
         head: true,
-        value: (row) => row.name,
+        value: (row) => `${row.name} ${live.isPaused(row)}`,
         render: (row) => [
           link(row.name, href("queues", row.app, row.name), { class: "strong" }),
           h("span", { class: "quiet of-app" }, row.app),
+          pausedBadge(live, row),
         ],
       },
       figureColumn("depth", "Waiting", (row) => row, waitingText),
@@ -404,12 +406,12 @@ function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: Queu
         id: "consumers",
         label: "Consumers",
         align: "end",
-        value: (row) => row.consumers,
-        render: (row) => h("span", { class: row.consumers === 0 && row.depth ? "bad" : "" }, count(row.consumers)),
+        value: (row) => `${row.consumers} ${isUnserved(row)}`,
+        render: (row) => h("span", { class: isUnserved(row) ? "bad" : "" }, count(row.consumers)),
       },
     ],
     open: (row) => go(href("queues", row.app, row.name)),
-    tone: (row) => (row.error ? "warn" : row.consumers === 0 && row.depth ? "bad" : ""),
+    tone: (row) => (row.error || live.isPaused(row) ? "warn" : isUnserved(row) ? "bad" : ""),
   });
   const none = h("p", { class: "table-none" });
   const node = panel(

@@ -4,8 +4,7 @@
    await resumeTask(context, limit)
    pauseText(limit)                             "paused for tenant=acme", or ""
    pauseNotice(context, limit, changed)
-   pauseOfTask(context, node)(task)             fills the node with that notice while a paused task waits
-   pausedIn(limits, usage)                      how many tasks of a queue are paused; null if it is not known */
+   pauseOfTask(context, node)(task)             fills the node with that notice while a paused task waits */
 
 import { check, field, openDialog } from "../widgets/dialog.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
@@ -86,16 +85,4 @@ export function pauseOfTask(/** @type {Context} */ context, node) {
     if (waiting) limited ??= limitedTasks(context, draw);
     draw();
   };
-}
-
-export function pausedIn(/** @type {Schema.LimitReply[]} */ limits, /** @type {QueueUsage} */ usage) {
-  let total = 0;
-  for (const limit of limits) {
-    const here = limit.app === usage.app && limit.waiting_by_queue?.[usage.name];
-    if (!here || !limit.paused) continue;
-    // A limit counts its paused tasks only for all queues together.
-    if (here < limit.waiting && limit.paused < limit.waiting) return null;
-    total += Math.min(here, limit.paused);
-  }
-  return total;
 }

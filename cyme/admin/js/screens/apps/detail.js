@@ -4,10 +4,11 @@ import { applicationView } from "../../apps/application-view.js";
 import { formatNames } from "../../widgets/diff-view.js";
 import { confirm } from "../../widgets/dialog.js";
 import { fill, h, refill } from "../../dom.js";
-import { applicationOf, count, plural, formatQueues } from "../../format.js";
+import { applicationOf, count, plural, formatQueues, heldBackText } from "../../format.js";
 import { createInstance } from "../../instances/instance-create.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { limitList } from "../../apps/limit-list.js";
+import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
   badge,
   breakable,
@@ -18,6 +19,7 @@ import {
   failed,
   link,
   panel,
+  pausedBadge,
   screenHead,
   stateBadge,
   time,
@@ -61,6 +63,7 @@ class AppScreen {
     this.context = context;
     this.name = name;
     const { live } = context;
+    this.limited = limitedTasks(context, () => this.panels && this.#drawQueues());
     this.unsubscribe = [
       () => this.#closePanels(),
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
@@ -291,13 +294,13 @@ class AppScreen {
     const { live } = this.context;
     const rows = live.queues
       .ofApp(this.name)
-      .map((row) => ({ row, usage: withAllConsumers(live, live.queueUsage(row.app, row.name)) }));
-    const signature = rows.map(({ row, usage }) => [row.name, usage && [usage.waiting, usage.consumers, usage.error]]);
+      .map((row) => ({ row, usage: this.limited.added(withAllConsumers(live, live.queueUsage(row.app, row.name))) }));
+    const signature = rows.map(({ row, usage }) => [row.name, live.isPaused(row), queueText(usage), usage?.error]);
     refill(this.panels.queues, signature, () => this.#renderQueues(rows));
   }
 
-  #renderQueues(/** @type {{ row: QueueRow, usage: Schema.QueueVitalsReply }[]} */ rows) {
-    const { href } = this.context;
+  #renderQueues(/** @type {{ row: QueueRow, usage: QueueUsage }[]} */ rows) {
+    const { href, live } = this.context;
     if (!rows.length) {
       return empty({
         icon: "queues",
@@ -314,12 +317,9 @@ class AppScreen {
           "li",
           {},
           link(row.name, href("queues", row.app, row.name)),
+          pausedBadge(live, row),
           h("span", { class: "row-note" }, usage?.error || ""),
-          h(
-            "span",
-            { class: "row-end" },
-            usage ? `${count(usage.waiting)} waiting, ${plural(usage.consumers ?? 0, "consumer")}` : "",
-          ),
+          h("span", { class: "row-end" }, queueText(usage)),
         ),
       ),
     );
@@ -443,6 +443,12 @@ class AppScreen {
     toast(`The app ${this.name} was deleted`, note ? { kind: "warn", detail: note } : {});
     go("apps");
   }
+}
+
+function queueText(/** @type {QueueUsage} */ usage) {
+  if (!usage) return "";
+  const consumers = usage.consumers === null ? "" : `, ${plural(usage.consumers, "consumer")}`;
+  return `${count(usage.waiting)} waiting${heldBackText(usage)}${consumers}`;
 }
 
 /** @param {number | null} number Null if the branch cannot count the copies. */

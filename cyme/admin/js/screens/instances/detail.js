@@ -3,8 +3,20 @@
 import { actionButton } from "../../instances/action-dialogs.js";
 import { field } from "../../widgets/dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
-import { applicationOf, bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
+import {
+  applicationOf,
+  bytes,
+  count,
+  duration,
+  heldBackText,
+  millis,
+  NOTHING,
+  percent,
+  plural,
+  shortly,
+} from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
+import { limitedTasks } from "../../apps/limited-tasks.js";
 import { PARAMETERS } from "../../parameters.js";
 import {
   breakable,
@@ -53,6 +65,7 @@ class InstanceScreen {
     /** @type {"/{}/instances/{}/"} */
     this.path = null;
     this.earlier = earlierWorkers(context, name);
+    this.limited = limitedTasks(context, () => this.row && this.#drawWaiting());
     this.unsubscribe = [
       context.live.instances.subscribe(({ changed, gone }) => {
         if (changed.has(name) || gone.has(name)) this.#draw();
@@ -297,8 +310,11 @@ class InstanceScreen {
 
   #drawWaiting() {
     for (const note of this.chips?.querySelectorAll(".chip-note") ?? []) {
-      const waits = this.context.live.queueUsage(this.row.app, note.dataset.queue)?.waiting ?? null;
-      write(note, waits === null ? "" : `${count(waits)} waiting`);
+      const { live } = this.context;
+      const queue = { app: this.row.app, name: note.dataset.queue };
+      const usage = this.limited.added(live.queueUsage(queue.app, queue.name));
+      const waiting = Number.isFinite(usage?.waiting) && `${count(usage.waiting)} waiting${heldBackText(usage)}`;
+      write(note, [live.isPaused(queue) && "paused", waiting].filter(Boolean).join(", "));
     }
   }
 

@@ -53,8 +53,16 @@ const back = (/** @type {Context} */ { href }) => ({ href: href("queues"), label
 function waitingFigure(/** @type {QueueUsage} */ usage, /** @type {Schema.StageCountsReply} */ counts) {
   if (!counts) return waitingText(usage);
   const waiting = counts.queued === null ? null : counts.queued + counts.reserved;
-  const paused = counts.paused ? ` + ${count(counts.paused)} paused` : "";
-  return waitingText({ ...usage, age_s: 0, waiting, limited: counts.limited }) + paused;
+  return waitingText({ ...usage, age_s: 0, waiting, limited: counts.limited + counts.paused, paused: counts.paused });
+}
+
+function pauseEffect(/** @type {Schema.StageCountsReply} */ counts) {
+  const held = counts ? counts.reserved + counts.scheduled : 0;
+  const tasks = held ? `the ${plural(held, "task")}` : "any task";
+  return (
+    "Workers take no more messages from it until you resume it. " +
+    `They still run ${tasks} that they hold, a scheduled one at its time.`
+  );
 }
 
 /** @typedef {(usage: QueueUsage, counts: Schema.StageCountsReply, isPaused: boolean) => string} Words */
@@ -172,18 +180,19 @@ class QueueScreen {
   }
 
   get isPaused() {
-    return Boolean(this.context.live.apps.get(this.app)?.paused_queues?.includes(this.name));
+    return this.context.live.isPaused({ app: this.app, name: this.name });
   }
 
   #drawPause() {
     const { isPaused } = this;
     this.pause.hidden = isPaused;
-    refill(this.panels.paused, isPaused, () =>
+    const body = pauseEffect(this.contents.counts);
+    refill(this.panels.paused, [isPaused, body], () =>
       isPaused
         ? notice({
             kind: "info",
             title: "The queue is paused",
-            body: "No worker consumes from it. Messages wait until you resume it.",
+            body,
             actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guard })],
           })
         : null,
@@ -325,6 +334,7 @@ class QueueScreen {
     this.usage = vitals;
     const usage = withAllConsumers(this.context.live, vitals);
     void this.#findOthers();
+    this.#drawPause();
     for (const { words, node } of this.figures)
       write(node, words(this.limited.added(usage), this.contents.counts, this.isPaused));
     if (this.hasFailed) return;

@@ -7,8 +7,7 @@ import { appOptions, wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, noConsumer, NOTHING, oldestWait, queueRate, waitingText } from "../../format.js";
 import { guarded, roleRefusal } from "../../instances/instance-actions.js";
 import { limitedTasks } from "../../apps/limited-tasks.js";
-import { pausedIn } from "../../tasks/task-pauses.js";
-import { badge, button, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
+import { badge, button, empty, failed, link, pausedBadge, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
 import { workerStepper } from "../../instances/scaling.js";
 import { createTable } from "../../table/table.js";
@@ -53,6 +52,7 @@ class QueueList {
       live.vitals.subscribe(redraw),
       live.instances.subscribe(() => this.#countWorkers()),
       live.apps.subscribe(() => this.#apps()),
+      live.apps.subscribe(redraw),
     ];
     followWorkers(context, () => this.#countWorkers());
     this.#show();
@@ -126,24 +126,28 @@ class QueueList {
   }
 
   #table() {
-    const { href, go } = this.context;
+    const { href, go, live } = this.context;
     const usage = (row) => this.#usage(row);
-    const waiting = (it) => waitingWithPaused(it, this.limited.limits);
     const of = (/** @type {keyof QueueUsage} */ member) => (row) => usage(row)?.[member] ?? null;
+    const name = nameColumn((/** @type {QueueRow} */ row) => href("queues", row.app, row.name));
     return createTable({
       label: "Queues",
       key: (row) => `${row.app}/${row.name}`,
       /** @type {TableColumn<QueueRow>[]} */
       columns: [
-        nameColumn((row) => href("queues", row.app, row.name)),
+        {
+          ...name,
+          watch: (row) => String(live.isPaused(row)),
+          render: (row) => [name.render(row), pausedBadge(live, row)],
+        },
         appColumn(href),
-        figureColumn("depth", "Waiting", usage, waiting, { value: (row) => allWaiting(usage(row)) }),
+        figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
         figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
         figureColumn("in", "In", usage, (it) => queueRate(it, "in"), { value: of("in_rate"), hide: "narrow" }),
         figureColumn("out", "Out", usage, (it) => queueRate(it, "out"), { value: of("out_rate"), hide: "narrow" }),
         figureColumn("consumers", "Consumers", of("consumers"), count, {
-          watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
-          render: (row) => renderConsumers(usage(row)),
+          watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row), live.isPaused(row)]),
+          render: (row) => renderConsumers(usage(row), live.isPaused(row)),
         }),
         {
           id: "note",
@@ -176,7 +180,7 @@ class QueueList {
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),
       open: (row) => go(href("queues", row.app, row.name)),
-      tone: (row) => toneOfQueue(usage(row)),
+      tone: (row) => (live.isPaused(row) ? "warn" : toneOfQueue(usage(row))),
       empty: () => this.#nothingYet(),
     });
   }
@@ -233,21 +237,14 @@ class QueueList {
   }
 }
 
-function waitingWithPaused(/** @type {QueueUsage} */ usage, /** @type {Schema.LimitReply[]} */ limits) {
-  const paused = usage?.limited ? pausedIn(limits, usage) : 0;
-  if (paused === null) return `${waitingText(usage)} or a pause`;
-  if (!paused) return waitingText(usage);
-  return `${waitingText({ ...usage, limited: usage.limited - paused })} + ${count(paused)} paused`;
-}
-
 function toneOfQueue(/** @type {QueueUsage} */ usage) {
   if (!usage || usage.error) return usage?.error ? "warn" : "";
   if (usage.depth > 0 && usage.consumers === 0) return "bad";
   return usage.oldest_s > LONG_S ? "warn" : "";
 }
 
-function renderConsumers(/** @type {QueueUsage} */ usage) {
-  if (usage?.consumers === 0 && usage.depth > 0)
+function renderConsumers(/** @type {QueueUsage} */ usage, isPaused) {
+  if (usage?.consumers === 0 && usage.depth > 0 && !isPaused)
     return badge("none", "bad", `Messages are waiting, and ${noConsumer(usage)}`);
   return count(usage?.consumers ?? null);
 }

@@ -13,6 +13,7 @@ import {
   link,
   notice,
   panel,
+  pausedBadge,
   screenHead,
   stateBadge,
   time,
@@ -81,9 +82,14 @@ class WorkerScreen {
     refill(this.actions, [shape, worker?.app], () => this.#actionsOf(worker));
     refill(this.body, shape ?? absence(this.context.live), () => (worker ? this.#build(worker) : this.#missing()));
     if (!worker) return;
+    const { live } = this.context;
     const { problems, running, about } = this.panels;
     refill(problems, worker.problems, () => worker.problems.map((body) => notice({ kind: "warn", body })));
-    refill(about, [{ ...worker, seen_at: null }, busyOf(this.context.live, [worker])], () => this.#facts(worker));
+    refill(
+      about,
+      [{ ...worker, seen_at: null }, busyOf(live, [worker]), live.apps.get(worker.app)?.paused_queues],
+      () => this.#facts(worker),
+    );
     if (this.ofInstance) void this.ofInstance.update();
     else refill(running, [worker.running, worker.busy], () => this.#running(worker));
   }
@@ -142,7 +148,7 @@ class WorkerScreen {
     const { app, group, instance, branch } = worker;
     const queueLink = (/** @type {string} */ name) =>
       live.queues.get(`${app}/${name}`) ? link(name, href("queues", app, name)) : name;
-    const queues = worker.queues.map((name, at) => [at > 0 && ", ", queueLink(name)]);
+    const queues = worker.queues.map((name, at) => [at > 0 && ", ", queueLink(name), pausedBadge(live, { app, name })]);
     return facts([
       ["App", app ? link(app, href("apps", app)) : "not known"],
       ["Group", group ? link(group, href("workers", { app, group })) : "not known"],
