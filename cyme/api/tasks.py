@@ -23,7 +23,7 @@ from cyme.api.history.task_filters import (
     task_filter,
     wanted_tasks,
 )
-from cyme.api.inputs import Since, Texts
+from cyme.api.inputs import Flag, Since, Texts
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.errors import InvalidRequest
@@ -99,6 +99,12 @@ class MatchCountReply(TaskCountReply, frozen=True):
     """The tasks that match a filter. ``note`` explains which it cannot find, or is null."""
 
     note: str | None
+
+
+class StateCountParameters(TaskFilterParameters, kw_only=True):
+    """Filters for tasks. With ``all_open``, ``since`` applies only to the tasks that have ended."""
+
+    all_open: Flag = False
 
 
 class StateCountReply(TaskCountReply, frozen=True):
@@ -286,13 +292,13 @@ class TasksResource(Resource):
     @operation(
         "Count the recorded tasks in each state",
         "GET /cluster/tasks/states",
-        takes=TaskFilterParameters,
+        takes=StateCountParameters,
     )
     def count_states(self, req: ApiRequest) -> Sequence[StateCountReply]:
         wanted = wanted_tasks(req, self._service)
         if wanted.states:
             raise InvalidRequest.of("state", "cannot be chosen, because every state is counted")
-        counts = self._service.task_reports.count_states(wanted)
+        counts = self._service.task_reports.count_states(wanted, all_open=req.given["all_open"])
         return [reply(StateCountReply, each, state=state) for state, each in counts.items()]
 
     @operation(

@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 import pytest
 from playwright.sync_api import expect
@@ -92,15 +93,19 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
 @pytest.mark.timeout(240)
 def test_the_filter_counts_the_states_and_finds_a_scheduled_task(branch, open_page):
     charge_all(branch, 1, 3, 3)
-    body = json.dumps({"name": "shop.charge", "args": [4], "countdown": 900}).encode()
+    body = json.dumps({"name": "shop.charge", "args": [4], "countdown": 7200 + 900}).encode()
     branch.ask("POST", "/shop/tasks/", body=body, headers={"Content-Type": "application/json"})
     eventually(lambda: branch.get("/cluster/tasks/?state=scheduled"), WORKER_MS / 1000)
-    page = open_page(branch, "/admin/tasks")
+    page = open_page(branch, "/admin/tasks", alone=True)
     states = page.get_by_role("group", name="State")
     expect(states).to_contain_text("Done 4")
+    page.clock.set_system_time(time.time() + 2 * 3600)  # all events are before the last hour
+    press(states, "Done 4")
+    expect(states).to_contain_text("Done 0")
     press(states, "Scheduled 1")
     tasks = page.get_by_role("region", name="Task list")
     expect(tasks.locator(".badge")).to_have_text(["scheduled"])
+    expect(tasks).to_contain_text(re.compile(r"due in 1\d min"))
     tasks.get_by_role("link", name="shop.charge").click()
     expect(page.locator(".task-state")).to_have_text("scheduled")
     expect(page.locator(".task-story")).to_contain_text(re.compile(r"Duein 1\d min"))

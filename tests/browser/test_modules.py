@@ -293,6 +293,7 @@ def test_when_something_runs_is_said_in_words_where_it_is_simple(page):
 def test_nothing_waits_in_an_empty_queue(page):
     queues = [{"depth": 0, "oldest_s": 0.0}, {"depth": 2, "oldest_s": 7.0}, None]
     assert ask(page, "format", "given.map(m.oldestWait)", queues) == ["–", "7 s", "–"]  # noqa: RUF001 - the page's dash
+    assert ask(page, "format", "m.oldestWait({ depth: 2, oldest_s: null })") == "not known"
 
 
 def test_a_moment_says_in_which_zone_it_is(page):

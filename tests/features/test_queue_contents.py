@@ -9,7 +9,9 @@ from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.limits import LimitUsage
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import BranchId, Broker
+from cyme.models.task_events import TaskEventKind
 from cyme.models.tasks import WaitingTask
+from cyme.monitoring.seen_task import SeenTask
 from cyme.text.arguments import Unmasked
 from cyme.values import replace
 from tests.controller.house import BROKER, OPERATOR, VIEWER, House
@@ -110,6 +112,17 @@ def test_the_history_is_not_searched_for_tasks_that_wait_at_the_broker(house):
     find.assert_not_called()
 
 
+@pytest.mark.parametrize(
+    ("kind", "sent_at"), [(TaskEventKind.SENT, 40.0), (TaskEventKind.FAILED, None)]
+)
+def test_a_queued_task_has_the_age_of_its_sent_event_or_a_note(house, kind, sent_at):
+    house.queue_monitor.waiting = lambda *_, **__: [WaitingTask(uuid="u1")]
+    house.service.telemetry.known.seen = {"u1": SeenTask("u1", kind, sent_at=40.0)}.get
+    found = contents(house)
+    assert [each.sent_at for each in found.tasks] == [sent_at]
+    assert any("task_send_sent_event" in each for each in found.notes) is (sent_at is None)
+
+
 def test_a_broker_that_shows_no_messages_gives_only_their_number(house, monkeypatch):
     kind = BROKER.kind
     monkeypatch.setattr(Broker, "kind", property(lambda _: replace(kind, shows_messages=False)))
@@ -139,4 +152,5 @@ def test_only_the_filled_and_readable_lines_of_the_queue_are_read_and_each_once(
 
 def test_without_limits_the_broker_is_asked_for_no_lines(house):
     found = contents(house)
-    assert (found.counts["limited"], found.notes) == (0, ())
+    assert found.counts["limited"] == 0
+    assert all("no time into a message" in each for each in found.notes)

@@ -130,7 +130,8 @@ export function allWaiting(/** @type {QueueUsage} */ usage) {
 }
 
 export function oldestWait(/** @type {QueueUsage} */ usage) {
-  return usage?.depth ? duration(usage.oldest_s) : NOTHING;
+  if (!usage?.depth) return NOTHING;
+  return usage.oldest_s === null ? "not known" : duration(usage.oldest_s);
 }
 
 /** Returns a moment as milliseconds since 1970, NaN where there is none. */

@@ -154,9 +154,9 @@ class TaskReports(UseCases):
             "do not report it. Set task_send_sent_event in the senders, or attach the workers."
         )
 
-    def count_states(self, wanted: TaskFilter) -> dict[str, TaskCount]:
+    def count_states(self, wanted: TaskFilter, *, all_open: bool = False) -> dict[str, TaskCount]:
         """Count the tasks of each state that match the other criteria of a filter."""
-        filters = by_state(wanted, self._clock.wall())
+        filters = by_state(wanted, self._clock.wall(), all_open=all_open)
         parts = list(self._ask_all(self.task_counts_here, filters=tuple(filters.values())))
         return {
             state: self._total(each, [part[at] for part in parts])

@@ -33,6 +33,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
+from cyme.models.tasks import TaskState
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
@@ -51,6 +52,11 @@ ANSWER_S: Final = 1.0
 WORKERS_MAX: Final = 100
 #: At most this many lines are read, of limits and of pauses each. The others are only counted.
 LINES_MAX: Final = 20
+
+_NO_AGE: Final = (
+    "Celery puts no time into a message, so the age of some tasks is not known. "
+    "Set task_send_sent_event in the senders to see it."
+)
 
 
 class QueueTasks(UseCases):
@@ -114,7 +120,9 @@ class QueueTasks(UseCases):
         notes: list[str] = []
         at_broker = self._at_broker(broker, app, queue, count, may_take, notes)
         contents = contents_of([*at_broker, *self._at_workers(broker, app, queue, notes)], count)
-        tasks = (self._as_shown(app, each) for each in self._with_events(contents.tasks))
+        tasks = [self._as_shown(app, each) for each in self._with_events(contents.tasks)]
+        if any(not (each.worker or each.sent_at) for each in tasks):
+            notes.append(_NO_AGE)
         is_unread = broker.kind.lends_messages and not may_take
         return replace(
             contents,
@@ -235,13 +243,24 @@ class QueueTasks(UseCases):
     # --- from events -----------------------------------------------------------------------------
 
     def _with_events(self, tasks: Sequence[QueueTask]) -> list[QueueTask]:
-        """Add what only events show of the tasks at workers."""
+        """Add what only events show."""
         held = [each.uuid for each in tasks if each.worker]
         sightings: Mapping[str, TaskSighting] = {}
         with suppress(Unavailable):  # the list is still right without these details
             found = self._telemetry.known.find(held, timeout_s=STEP_S) if held else ()
             sightings = {each.uuid: each for each in found}
-        return [_with_sighting(each, sightings.get(each.uuid)) for each in tasks]
+        return [
+            _with_sighting(it, sightings.get(it.uuid)) if it.worker else self._with_age(it)
+            for it in tasks
+        ]
+
+    def _with_age(self, task: QueueTask) -> QueueTask:
+        """Add when a task at the broker was sent, if its events are still in memory."""
+        seen = self._telemetry.known.seen(task.uuid)
+        # In any other state, the events are those of an earlier message with this id.
+        if task.sent_at or seen is None or seen.state != TaskState.PENDING:
+            return task
+        return replace(task, sent_at=seen.sent_at or seen.received_at)
 
 
 def _may_have(worker: RunningWorker, app: str, queue: str) -> bool:

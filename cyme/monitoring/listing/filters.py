@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from cyme.errors import InvalidRequest
+from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.seen_task import SeenTask
@@ -133,10 +134,19 @@ def only_scheduled(wanted: TaskFilter, now: float) -> TaskFilter:
     return replace(wanted, states=("PENDING", "RECEIVED"), due_after=now)
 
 
-def by_state(wanted: TaskFilter, now: float) -> dict[str, TaskFilter]:
-    """Return a filter for each state, with the other criteria of ``wanted``."""
-    filters = {each: replace(wanted, states=(each,), due_after=None) for each in STATES.values()}
-    return filters | {SCHEDULED: only_scheduled(wanted, now)}
+def by_state(wanted: TaskFilter, now: float, *, all_open: bool = False) -> dict[str, TaskFilter]:
+    """Return a filter for each state, with the other criteria of ``wanted``.
+
+    With ``all_open``, a task that has not ended matches however old its latest event is.
+    """
+    of_open = replace(wanted, since=None) if all_open else wanted
+    filters = {
+        each: replace(
+            wanted if TaskState(each).is_final else of_open, states=(each,), due_after=None
+        )
+        for each in STATES.values()
+    }
+    return filters | {SCHEDULED: only_scheduled(of_open, now)}
 
 
 def matcher(

@@ -76,7 +76,8 @@ def test_see_what_waits_and_remove_one(shop, person):
             person.reads("marks each message that is read as redelivered")
             person.main.get_by_role("button", name="Look at the messages").click()
         last = row_of(person, "Waiting tasks", sent[-1])
-        expect(last).to_contain_text(re.compile("shop.total.*a worker"))
+        expect(last).to_contain_text(re.compile("shop.total.*a worker.*not known"))
+        person.reads("Celery puts no time into a message")
 
         person.press("Cancel", last)
         person.press("Cancel the task", person.page.get_by_role("dialog"))

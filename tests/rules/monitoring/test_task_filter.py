@@ -118,6 +118,13 @@ def test_a_task_is_also_scheduled_until_its_eta(now, states):
     assert {state for state in filters if matcher(filters[state], LOCATIONS.get)(seen)} == states
 
 
+def test_open_tasks_can_be_counted_at_any_age():
+    filters = by_state(TaskFilter(since=9.0), 10.0, all_open=True)
+    ageless = {state for state, each in filters.items() if each.since is None}
+    assert ageless == {"PENDING", "RECEIVED", "SCHEDULED", "STARTED", "RETRY"}
+    assert by_state(TaskFilter(since=9.0), 10.0)["SCHEDULED"].since == 9.0
+
+
 def test_a_sum_of_counts_is_exact_only_if_each_is():
     assert TaskCount(1) + TaskCount(2, is_exact=False) == TaskCount(3, is_exact=False)
 

@@ -4,7 +4,7 @@
    table.node     table.setTasks(tasks)     table.destroy() */
 
 import { h } from "../../dom.js";
-import { duration, millis, NOTHING } from "../../format.js";
+import { duration, millis } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { badge, button, link, time } from "../../parts.js";
 import { actionsColumn } from "../../table/columns.js";
@@ -64,7 +64,7 @@ export function runningTable(/** @type {Context} */ context, app, cancel) {
 function when(/** @type {Row} */ row) {
   if (millis(row.eta) > Date.now()) return h("span", {}, "due ", time(row.eta, "until"));
   const since = row.eta ?? row.sent_at;
-  return since ? h("span", {}, row.eta ? "due " : "arrived ", time(since)) : NOTHING;
+  return since ? h("span", {}, row.eta ? "due " : "arrived ", time(since)) : h("span", { class: "quiet" }, "not known");
 }
 
 function actionColumn(/** @type {Context} */ { session }, label, cancel) {

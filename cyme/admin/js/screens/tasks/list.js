@@ -262,10 +262,10 @@ class TaskList {
     if (this.isFiltered) {
       return empty({
         icon: "filter",
-        title: `No task matches in the ${this.period.words}`,
+        title: this.listsAllOpen ? "No task matches" : `No task matches in the ${this.period.words}`,
         body: this.filters.q
           ? "An argument is found only if its app recorded arguments when the task ran. Other filters apply too."
-          : "Remove a filter, or choose a longer period.",
+          : `Remove a filter${this.listsAllOpen ? "" : ", or choose a longer period"}.`,
       });
     }
     return empty({
@@ -316,9 +316,16 @@ class TaskList {
     else void this.#look();
   }
 
+  /** A task that still waits or runs belongs to the present, however old its last event is. */
+  get listsAllOpen() {
+    const { state } = this.filters;
+    return Boolean(state) && !isFinal(state) && !this.period.past;
+  }
+
   /** An id names one task, however old that is. */
   #times() {
-    return TASK_ID.test(this.filters.q) && !this.period.past ? {} : this.period.query();
+    const isOneTask = TASK_ID.test(this.filters.q) && !this.period.past;
+    return isOneTask || this.listsAllOpen ? {} : this.period.query();
   }
 
   #toggle() {
@@ -353,7 +360,8 @@ class TaskList {
       if (first?.uuid === this.filters.q || (isThorough && this.looks > 1)) void this.#explainSearch();
       await this.#showTotal(query, isThorough, signal);
       if (isThorough) await this.#explainQueue(query, signal);
-      if (isThorough) await this.states.count({ ...others, state: "" }, signal);
+      const counted = { ...others, ...this.period.query(), state: "", all_open: this.period.past ? "" : "true" };
+      if (isThorough) await this.states.count(counted, signal);
     } catch (error) {
       if (signal.aborted) return;
       fill(
@@ -367,7 +375,8 @@ class TaskList {
 
   async #showTotal(/** @type {Record<string, string>} */ query, isThorough, signal) {
     const isCut = this.isSorted && this.rows.length >= PAGE;
-    const order = ORDERS[this.sort] + (isCut ? `; the first ${PAGE} are shown` : "");
+    const order =
+      (this.listsAllOpen ? "of any age, " : "") + ORDERS[this.sort] + (isCut ? `; the first ${PAGE} are shown` : "");
     if (!this.next && !isCut) write(this.total, `${plural(this.rows.length, "task")}, ${order}`);
     else if (query.failure) write(this.total, `The tasks of this group, ${order}`);
     else if (isThorough) {

@@ -5,7 +5,7 @@
 
 import { h } from "../../dom.js";
 import { ago, duration, millis, moment, NOTHING } from "../../format.js";
-import { iconButton, link } from "../../parts.js";
+import { iconButton, link, time } from "../../parts.js";
 import { createTable } from "../../table/table.js";
 import { callLine, marked } from "../../tasks/call-text.js";
 import { progressView } from "../../tasks/task-progress.js";
@@ -26,6 +26,7 @@ function runS(/** @type {Schema.SeenTaskReply} */ row) {
 
 function outcomeOf(/** @type {Schema.SeenTaskReply} */ row, q) {
   const line = (text, kind) => h("span", { class: `one-line ${kind}`, title: text }, marked(text, q));
+  if (stateOf(row) === "SCHEDULED") return h("span", { class: "one-line" }, "due ", time(row.due_at, "until"));
   if (row.exception) return line(row.exception, "task-error");
   if (row.state === "STARTED") return progressView(row);
   return row.result && row.result !== "None" ? line(row.result, "mono") : null;
@@ -54,7 +55,8 @@ export function taskTable(/** @type {Context} */ { href, go }, { sort, sorted, h
     {
       id: "outcome",
       label: "Outcome",
-      value: (row) => [row.state, row.exception, row.result, row.own_state, row.progress, search()].join(),
+      value: (row) =>
+        [stateOf(row), row.due_at, row.exception, row.result, row.own_state, row.progress, search()].join(),
       render: (row) => outcomeOf(row, search()),
     },
     { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
