@@ -90,6 +90,9 @@ def test_retry_one_kind_of_failure(shop, person):
     for uuid in wanted:
         shop.reaches(uuid, "SUCCESS")
     assert shop.task(other)["state"] == "FAILURE"
+    done = person.main.get_by_role("region", name="Done at a retry")
+    expect(done).to_contain_text(re.compile("2 . UnknownAddress"), timeout=WORKER_MS)
+    assert "UnknownAddress" in shop.cyme("get", "failures", "--state", "cured").out
 
 
 def test_mark_a_failure_as_handled_until_it_happens_again(shop, person, axe):
