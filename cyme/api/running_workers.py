@@ -29,7 +29,8 @@ class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     names what Cyme can do with it: ``limits``, ``retries``, ``stacks``, ``commands``, ``logs`` and
     ``restarts``. It runs ``busy`` tasks, and ``running`` has the oldest eight; for an instance,
     the vitals have these. ``problems`` has all that is wrong, in sentences. A worker without an
-    instance has begun ``taken`` tasks, of which ``failed`` failed, and reports its machine's
+    instance has begun ``taken`` tasks, of which ``failed`` failed while Cyme listened. Another
+    ``failed_earlier`` failed on the workers that had its name before. It reports its machine's
     ``load``. The other fields mean the same as in ``GET /cluster/unmanaged-workers``.
     """
 
@@ -42,14 +43,15 @@ class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     began_at: datetime | None
     failed: int
     id: str
+    failed_earlier: int
 
 
 class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     """The workers of an app that do the same job. ``workers`` has their node names.
 
     Its newest worker gives it its ``queues``, ``pool``, ``release`` and ``slots``, which are those
-    of one worker. A group without workers keeps those, and its ``last_workers``. It had a worker at
-    ``seen_at``, or up to an hour later.
+    of one worker. A group without workers keeps those, and its ``last_workers``. Its last worker
+    was seen at ``seen_at``. That is up to an hour too early if no watch ran when the worker ended.
     """
 
     name: str

@@ -175,6 +175,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         deaths: Those of its lives that have ended without a shutdown.
         mixed_at: When such containers last ran two releases side by side; None if they have not.
         broker_faults: The additions that fail at the broker, as in ``WorkerAnswer``.
+        failed_earlier: How many failed tasks in ``failures`` earlier workers of its name have run.
     """
 
     node: str
@@ -227,6 +228,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     published_queues: tuple[str, ...] = ()
     broker_faults: Mapping[str, str] = field(default_factory=dict)
     pauses_tasks: bool = False  # only a branch of 0.7 reads it
+    failed_earlier: int = 0
 
     def in_brief(self) -> RunningWorker:
         """Return the worker as a list has it, without what only its event leader needs."""
@@ -245,6 +247,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
             group=self.group,
             release=self.release,
             failures=self.failures,
+            failed_earlier=self.failed_earlier,
             sends_events=self.sends_events,
             is_watched=self.is_watched,
             is_identified=self.is_identified,
@@ -337,7 +340,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     @property
     def failed(self) -> int:
         """How many tasks it ran that failed."""
-        return sum(self.failures.values()) - self.discarded
+        return failed_in(self.failures) - self.failed_earlier
 
     @property
     def _silence(self) -> str:
@@ -363,7 +366,10 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
                 f"has not registered: {_named(self.missing_tasks)}."
             )
         if errors and not self.is_watched:
-            sentences.append(f"{counted(self.failed, 'task')} failed on it ({_named(errors)}).")
+            failed = f"{counted(self.failed, 'task')} failed on it"
+            if self.failed_earlier:
+                failed += f", and {self.failed_earlier} on earlier workers of its name"
+            sentences.append(f"{failed} ({_named(errors)}).")
         if self.state is Presence.SILENT:
             sentences.append(self._silence)
         if self.missing_additions:
@@ -378,6 +384,11 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
                 "task list."
             )
         return tuple(sentences)
+
+
+def failed_in(failures: Mapping[str, int]) -> int:
+    """Count the tasks that ran and failed, among failures by the class of their exception."""
+    return sum(count for name, count in failures.items() if name not in REFUSALS)
 
 
 def groups_of(workers: Iterable[RunningWorker], now: float) -> dict[str, Group]:

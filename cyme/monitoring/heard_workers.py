@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.models.running_workers import failed_in
 from cyme.models.task_events import NO_STATEMENT, Statement, TaskEvent, WorkerEvent
 
 #: Maximum number of workers of one broker that are remembered.
@@ -85,6 +86,8 @@ class WorkerRecord(Struct):
     shares_name: bool = False  # whether it has run beside another one under that name
     failures: dict[str, int] = field(default_factory=dict)  # by the class of the exception
     has_lost_task: bool = False  # whether a task that it was running was lost or sent back
+    #: When it came online again, each with the number of its failed tasks until then.
+    restarts: tuple[tuple[float, int], ...] = ()
 
     @property
     def is_heard(self) -> bool:
@@ -124,10 +127,16 @@ class WorkerRecord(Struct):
         """Record that it has come online again. Without an identity, it may be a new process."""
         if not self.statement.identity:
             self.release = ""
+            self.restarts = (*self.restarts, (now, failed_in(self.failures)))[-PROCESSES_MAX:]
             if self.left_at is None:
                 broken = Break(self.began_at, self.seen_at, now)
                 self.breaks = (*self.breaks, broken)[-PROCESSES_MAX:]
         self.began_at = now
+
+    def failed_before(self, process_began_at: float) -> int:
+        """Return how many of its failed tasks ran in the processes before the one of a start."""
+        later = (failed for at, failed in self.restarts if at >= process_began_at - OVERTAKEN_S)
+        return next(later, 0)
 
     def record_failure(self, exception: str) -> None:
         self.failures[exception] = self.failures.get(exception, 0) + 1

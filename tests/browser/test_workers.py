@@ -1,7 +1,9 @@
 """The workers by group, and the screens that count them, whoever has started them."""
 
 import re
+import time
 from contextlib import ExitStack
+from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
@@ -45,9 +47,10 @@ def watch(browser, tmp_path_factory):
         branch.start()
         eventually(lambda: len(branch.get("/cluster/groups/")) == 4, 120)
         eventually(lambda: len(branch.get("/queues/?details=1")) == 4, 60)
+        ended_at = time.time()
         nightly.terminate()
         eventually(lambda: len(branch.get("/cluster/workers/")) == 3, 120)
-        yield SimpleNamespace(branch=branch, url=url)
+        yield SimpleNamespace(branch=branch, url=url, ended_at=ended_at)
 
 
 @pytest.mark.redis
@@ -123,6 +126,11 @@ def test_a_group_at_zero_stays_until_it_is_forgotten(watch, open_page):
     expect(group.get_by_role("heading")).to_contain_text(ODD_GROUP)
     expect(group).to_contain_text("no workers")
     expect(group).to_contain_text("nightly-1@cloud")
+
+    def last_seen_at():
+        return datetime.fromisoformat(group.locator("time").get_attribute("datetime")).timestamp()
+
+    eventually(lambda: last_seen_at() >= watch.ended_at, 30)
     assert overflow_px(page) == 0
     press(group, "Forget")
     press(dialog(page, "Forget the group"), "Forget")

@@ -191,7 +191,8 @@ class Watching(UseCases):
                 self._keep_announced(app, has_workers=bool(workers))
                 self._declare_queues(app, workers)
                 if self._knows_pauses:
-                    self._groups.follow(app, workers)
+                    ended = [it for it in watched if it.app == app and not it.runs]
+                    self._groups.follow(app, workers, ended)
             except CymeError as exc:
                 self._followed = None
                 self._log.warn(f"cannot watch the workers of {app}", exc.detail)

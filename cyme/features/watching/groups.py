@@ -26,10 +26,13 @@ class StoredGroups(UseCases):
         super().__init__(context)
         self._workers = workers
 
-    def follow(self, app: str, workers: Sequence[RunningWorker]) -> None:
+    def follow(
+        self, app: str, workers: Sequence[RunningWorker], ended: Sequence[RunningWorker]
+    ) -> None:
         """Store the groups of an app's workers, and forget those that have long had none."""
         now = self._clock.wall()
-        changes = group_changes(stored_groups(self._records, app), groups_of(workers, now), now)
+        stored = stored_groups(self._records, app)
+        changes = group_changes(stored, groups_of(workers, now), now, ended)
         for group in changes.stored:
             self._store(app, group)
         for name in changes.forgotten:

@@ -6,11 +6,12 @@ with ``modules``, for example, would import code.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from cyme.errors import InvalidRequest
-from cyme.models.groups import GROUP_KEPT_S, GROUPS_MAX, Group
+from cyme.models.groups import GROUP_KEPT_S, GROUPS_MAX, LAST_WORKERS_MAX, Group
+from cyme.models.running_workers import RunningWorker
 from cyme.text.words import listed
 from cyme.values import replace
 
@@ -65,17 +66,34 @@ class GroupChanges(NamedTuple):
 
 
 def group_changes(
-    stored: Mapping[str, Group], running: Mapping[str, Group], now: float
+    stored: Mapping[str, Group],
+    running: Mapping[str, Group],
+    now: float,
+    ended: Iterable[RunningWorker] = (),
 ) -> GroupChanges:
     """Return the writes that bring an app's stored groups up to date with its running ones."""
-    empty = [group for name, group in stored.items() if name not in running]
+    at_zero = {name: group for name, group in stored.items() if name not in running}
+    for worker in sorted(ended, key=lambda each: each.seen_at):
+        if worker.group in at_zero:
+            at_zero[worker.group] = _with_end(at_zero[worker.group], worker)
+    empty = list(at_zero.values())
     empty.sort(key=lambda group: group.seen_at)
     expired = sum(now - group.seen_at > GROUP_KEPT_S for group in empty)
     surplus = len(empty) + len(running) - GROUPS_MAX
     forgotten = [group.name for group in empty[: max(expired, surplus)]]
     kept = [running[name] for name in sorted(running)[:GROUPS_MAX]]
     due = [group for group in kept if _is_due(stored.get(group.name), group)]
+    due += [it for it in empty if it != stored[it.name] and it.name not in forgotten]
     return GroupChanges(due, forgotten)
+
+
+def _with_end(group: Group, worker: RunningWorker) -> Group:
+    """Record the last sign of a worker. The record of a running group is written only rarely."""
+    if worker.seen_at <= group.seen_at:
+        return group
+    others = (each for each in group.last_workers if each != worker.node)
+    nodes = (*others, worker.node)[-LAST_WORKERS_MAX:]
+    return replace(group, seen_at=worker.seen_at, last_workers=nodes)
 
 
 def _is_due(stored: Group | None, running: Group) -> bool:

@@ -12,7 +12,13 @@ from msgspec import Struct
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import WATCHED_APP
-from cyme.models.running_workers import Announcement, Presence, RunningWorker, WorkerProfile
+from cyme.models.running_workers import (
+    Announcement,
+    Presence,
+    RunningWorker,
+    WorkerProfile,
+    failed_in,
+)
 from cyme.models.task_events import Statement
 from cyme.monitoring.roster import WorkerPast, listed_failures
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
@@ -65,9 +71,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
             running = [self._with_reported_tasks(it, by_node.get(it.node)) for it in running]
         pasts = sorted([*running, *gone], key=lambda each: each.id)
         workers = (self.of(each).in_brief() for each in pasts)
-        return [
-            replace(it, failures=failures[it.id]) if it.id in failures else it for it in workers
-        ]
+        return [_as_heir(it, failures[it.id]) if it.id in failures else it for it in workers]
 
     def of(self, past: WorkerPast) -> RunningWorker:
         """Describe a worker, as it last was if it has ended."""
@@ -131,6 +135,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
             # Its work.
             taken=profile.taken,
             failures=dict(past.failures),
+            failed_earlier=_failed_earlier(past),
             sends_events=self._sends_events(past, profile),
             is_heard=heard is not None and heard.is_heard,
             active=heard.active if heard else None,
@@ -175,6 +180,18 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
             older = [it for it in past.profile.running or () if not ledger.recents.find(it.uuid)]
             running = (*begun, *older[: max(0, past.heard.active - len(begun))])
         return past._replace(profile=replace(past.profile, running=running))
+
+
+def _failed_earlier(past: WorkerPast) -> int:
+    """Containers that follow each other under one name and pid have one record."""
+    if past.heard is None or len(past.processes) <= 1:
+        return 0
+    return past.heard.failed_before(past.processes[-1].began_at)
+
+
+def _as_heir(worker: RunningWorker, failures: dict[str, int]) -> RunningWorker:
+    """Give a worker the failures of its ended namesakes too, without counting them as its own."""
+    return replace(worker, failures=failures, failed_earlier=failed_in(failures) - worker.failed)
 
 
 def _stated_profile(stated: Statement) -> WorkerProfile:

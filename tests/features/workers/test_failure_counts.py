@@ -19,4 +19,6 @@ def test_only_a_namesake_of_the_same_app_inherits_failures(watched):
         fails(watched, str(uuid), stated=statement)
     for statement in (SHOP, BILLING):
         send(watched, "worker-offline", stated=statement)
-    assert failed(watched) == [("billing", False, 1), ("shop", True, 2)]
+    assert failed(watched) == [("billing", False, 1), ("shop", True, 1)]
+    earlier = {each.app: each.failed_earlier for each in watched.running_workers.unsupervised()}
+    assert earlier == {"billing": 0, "shop": 1}

@@ -69,6 +69,18 @@ def test_a_group_is_forgotten_long_after_its_last_worker():
     assert group_changes({"mail": MAIL}, {"mail": MAIL}, end + 1).forgotten == []
 
 
+def test_a_group_at_zero_has_the_last_sign_of_its_last_worker():
+    ended = [
+        RunningWorker(node=node, group=group, seen_at=MAIL.seen_at + after_s)
+        for node, group, after_s in (("z@h", "mail", 50), ("y@h", "mail", 9), ("x@h", "sms", 70))
+    ]
+    now = MAIL.seen_at + 99
+    [stored] = group_changes({"mail": MAIL}, {}, now, ended).stored
+    assert (stored.seen_at, stored.last_workers[-2:]) == (MAIL.seen_at + 50, ("y@h", "z@h"))
+    assert group_changes({"mail": stored}, {}, now, ended).stored == []
+    assert group_changes({"mail": MAIL}, {"mail": MAIL}, now, ended).stored == []
+
+
 def test_the_oldest_empty_groups_give_way_to_new_ones(monkeypatch):
     monkeypatch.setattr(rules, "GROUPS_MAX", 2)
     stored = {"mail": MAIL, "old": replace(MAIL, name="old", seen_at=1.0)}

@@ -3,7 +3,7 @@
 from cyme.features.diagnosis.rules.watched import queues_by_node
 from cyme.models.running_workers import Announcement, Presence, RunningWorker, WorkerProfile
 from cyme.models.task_events import Statement, WorkerEvent
-from cyme.monitoring.heard_workers import OVERTAKEN_S, WorkerRecords
+from cyme.monitoring.heard_workers import OVERTAKEN_S, WorkerRecord, WorkerRecords
 from cyme.monitoring.roster import Roster, listed_failures
 from cyme.monitoring.task_stats import TaskLedger
 
@@ -82,6 +82,23 @@ def test_the_failures_of_an_ended_worker_pass_to_its_latest_namesake():
         f"{NODE}#b": {"KeyError": 1},
         f"{NODE}#c": {"KeyError": 2},
     }
+
+
+def test_the_failures_of_earlier_containers_with_one_pid_are_told_apart():
+    record = WorkerRecord(NODE, NODE, 0.0, 0.0)
+    for restart_at in (100.0, 200.0):  # the second is a reconnect
+        record.record_failure("KeyError")
+        record.record_failure("NotRegistered")
+        record.record_start(restart_at)
+    assert [record.failed_before(at) for at in (97.0, 197.0, 300.0)] == [1, 2, 0]
+
+
+def test_a_worker_counts_only_its_own_failures():
+    worker = RunningWorker(node=NODE, failures={"KeyError": 5}, failed_earlier=3)
+    assert worker.failed == 2
+    assert worker.problems == (
+        "2 tasks failed on it, and 3 on earlier workers of its name (KeyError).",
+    )
 
 
 def test_a_node_name_has_the_queues_of_its_running_workers_or_else_of_its_last_one():

@@ -22,6 +22,7 @@ export function followWorkers(/** @type {Context} */ context, changed, { polls =
   const pauseMs = session.watches ? WATCHING_PAUSE_MS : PAUSE_MS;
   /** The groups that had workers when the groups were last asked for; null if they are due. */
   let askedGroups = null;
+  let groupsDueAt = 0;
 
   const isDue = () => {
     const ageMs = Date.now() - askedAt;
@@ -42,6 +43,8 @@ export function followWorkers(/** @type {Context} */ context, changed, { polls =
   const askGroups = async (/** @type {unknown} */ workersAsked) => {
     const groups = await api.get("/cluster/groups/", { signal }).catch(() => null);
     await workersAsked;
+    // The branch records the end of a group's last worker a moment after the list has lost it.
+    groupsDueAt = askedGroups === groupNames(live) ? Date.now() + KEPT_MS : 0;
     askedGroups = groups ? groupNames(live) : null;
     if (groups) live.groups.set(groups);
   };
@@ -50,7 +53,8 @@ export function followWorkers(/** @type {Context} */ context, changed, { polls =
     if (!document.hidden) {
       const workersAsked = ((isFirst && polls) || isDue()) && askWorkers();
       if (!isFirst) await workersAsked;
-      const areGroupsDue = withGroups && (isFirst || workersAsked) && askedGroups !== groupNames(live);
+      const areGroupsOld = askedGroups !== groupNames(live) || Date.now() >= groupsDueAt;
+      const areGroupsDue = withGroups && (isFirst || workersAsked) && areGroupsOld;
       await Promise.all([workersAsked, areGroupsDue && askGroups(workersAsked)]);
     }
     setTimeout(() => look(isFirst && document.hidden), CHECK_MS);

@@ -2,6 +2,7 @@
 
    const table = workerTable(context, label);   table.node   table.setRows(workers)
    workerColumns(context)     the columns of that table
+   failedText(worker)         "2 (+ 5 before its start)"
    kindOf(worker)     "supervised", "attached" or "plain" */
 
 import { busyOf } from "./figures.js";
@@ -14,6 +15,12 @@ import { shortTable } from "../table/table-short.js";
 export function kindOf(/** @type {Schema.RunningWorkerReply} */ worker) {
   if (worker.instance) return "supervised";
   return worker.is_attached ? "attached" : "plain";
+}
+
+/** The failures of earlier workers of its name stay apart, because its other figures are its own. */
+export function failedText(/** @type {Schema.RunningWorkerReply} */ { instance, failed, failed_earlier: earlier }) {
+  if (instance) return NOTHING;
+  return count(failed) + (earlier ? ` (+ ${count(earlier)} before its start)` : "");
 }
 
 export function workerTable(/** @type {Context} */ context, /** @type {string} */ label) {

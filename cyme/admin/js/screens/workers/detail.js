@@ -24,7 +24,7 @@ import { celeryDetails } from "../../workers/celery-details.js";
 import { busyOf } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
 import { absence } from "../../workers/groups.js";
-import { kindOf } from "../../workers/worker-table.js";
+import { failedText, kindOf } from "../../workers/worker-table.js";
 import { lastTasks } from "./last-tasks.js";
 
 const ABILITIES = {
@@ -158,7 +158,8 @@ class WorkerScreen {
       ["Queues", queues.length ? queues : NOTHING],
       instance && ["Instance", link(instance, href("instances", instance))],
       branch && ["Branch", link(branch, href("branches", branch))],
-      worker.taken !== null && ["Tasks", `${count(worker.taken)} started, ${count(worker.failed)} failed`],
+      worker.taken !== null && ["Tasks started", count(worker.taken)],
+      !instance && ["Failures seen", failedText(worker)],
       worker.load.length > 0 && ["Load", worker.load.map(figure).join(", ")],
       worker.began_at && ["Started", time(worker.began_at)],
       worker.state !== "running" && ["Last seen", time(worker.seen_at)],

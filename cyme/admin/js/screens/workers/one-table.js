@@ -8,7 +8,7 @@ import { panel } from "../../parts.js";
 import { figureColumn } from "../../table/columns.js";
 import { createTable } from "../../table/table.js";
 import { busyOf, slotsOf } from "../../workers/figures.js";
-import { workerColumns } from "../../workers/worker-table.js";
+import { failedText, workerColumns } from "../../workers/worker-table.js";
 
 export function oneTable(/** @type {Context} */ context) {
   const { go, href, live, query, setQuery } = context;
@@ -22,7 +22,7 @@ export function oneTable(/** @type {Context} */ context) {
     { id: "group", label: "Group", value: (row) => row.group || null },
     ...figures,
     figureColumn("taken", "Started", (row) => row.taken, count),
-    figureColumn("failed", "Failed", (row) => (row.taken === null ? null : row.failed), count),
+    figureColumn("failed", "Failed", (row) => row, failedText, { value: (row) => (row.instance ? null : row.failed) }),
   ];
   const table = createTable({
     label: "All workers",
@@ -43,7 +43,9 @@ export function oneTable(/** @type {Context} */ context) {
       : "No worker runs";
     write(
       totals,
-      counted.length ? `${busy}, ${plural(sum("taken"), "task")} started, ${count(sum("failed"))} failed` : busy,
+      counted.length
+        ? `${busy}, ${plural(sum("taken"), "task")} started, ${count(sum("failed"))} failed while Cyme listened`
+        : busy,
     );
     table.setRows(workers);
   };
