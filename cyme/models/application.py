@@ -155,6 +155,8 @@ class Application:
     #: Django's settings that name a SQLite database or the uploads, each with its absolute path.
     #: None for any other application.
     data_paths: tuple[tuple[str, str], ...] | None = field(default=None, compare=False)
+    #: Whether it has a ``beat_schedule``, and no scheduler that keeps entries elsewhere.
+    is_beat_schedule_whole: bool = field(default=False, compare=False)
 
     @property
     def shipped_data(self) -> dict[str, str]:
@@ -238,6 +240,7 @@ def application_of(data: Mapping[str, Any]) -> Application:
         beat_periods_s=tuple(sorted(data.get("beat_periods_s", {}).items())),
         single_beat_tasks=tuple(data.get("single_beat_tasks", ())),
         interval_tasks=tuple(data.get("interval_tasks", ())),
+        is_beat_schedule_whole=data.get("is_beat_schedule_whole", False),
         beat_entries=None if entries is None else tuple(sorted(entries.items())),
         data_paths=None if paths is None else tuple(sorted(paths.items())),
         soft_shutdown_s=max(0.0, data.get("soft_shutdown_s") or 0.0),

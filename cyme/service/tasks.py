@@ -156,7 +156,7 @@ class TaskArea:
         )
         self.periodic_tasks = PeriodicTasks(context, reports, reporting.task_charts)
         self.beat_schedules = BeatSchedules(
-            context, applications, self.schedules, gateway, parts.machine
+            context, applications, self.schedules, gateway, parts.machine, reports
         )
         self.lost_tasks = LostTasks(
             collecting=core.telemetry.collecting,

@@ -157,6 +157,19 @@ def test_periodic_tasks_are_told_apart_in_spite_of_a_malformed_entry(app):
     assert periodic_tasks.single_beat_tasks(app) == ["sync"]
 
 
+def test_a_beat_schedule_is_whole_unless_a_scheduler_may_have_other_entries(app, monkeypatch):
+    for module in ("django_celery_beat", "redbeat"):
+        monkeypatch.delitem(sys.modules, module, raising=False)
+    assert not periodic_tasks.is_beat_schedule_whole(app)
+    app.conf.beat_schedule = {"sync": {"task": "sync", "schedule": 60}}
+    assert periodic_tasks.is_beat_schedule_whole(app)
+    with monkeypatch.context() as imported:
+        imported.setitem(sys.modules, "django_celery_beat", sys)
+        assert not periodic_tasks.is_beat_schedule_whole(app)
+    app.conf.beat_scheduler = "shop.Scheduler"
+    assert not periodic_tasks.is_beat_schedule_whole(app)
+
+
 def test_an_application_without_a_schedule_has_no_entries(app):
     app.conf.beat_schedule = None
     assert periodic_tasks.beat_entries(app) == {}

@@ -142,9 +142,9 @@ class ScheduleInfo(TypedInfo):
 class TakenOverInfo(TypedInfo):
     """The outcome of taking over a beat entry: created, changed, deleted, kept or refused.
 
-    ``missed`` is a run that was due after beat had stopped, and is sent now. ``why`` explains why
-    an entry is refused, or why the application sends each of its runs. A hook into beat that
-    Cyme does not call is listed as an ``entry`` whose ``done`` is ``stops``.
+    ``missed`` is a run that neither beat's records nor the task history has, and is sent now.
+    ``why`` explains why an entry is refused, or why the application sends each of its runs. A hook
+    into beat that Cyme does not call is listed as an ``entry`` whose ``done`` is ``stops``.
     """
 
     entry: str

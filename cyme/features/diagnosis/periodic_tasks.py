@@ -1,7 +1,8 @@
 """Finds the periodic tasks that something else sends, such as Celery's beat.
 
 Beat tells no worker about its entries. So Cyme knows those of an application that it has loaded,
-and the tasks that have come at even intervals.
+and the tasks that have come at even intervals. Steady traffic does that too, so the runs count only
+where the application's ``beat_schedule`` leaves room for a task.
 """
 
 from __future__ import annotations
@@ -59,7 +60,8 @@ class PeriodicTasks(UseCases):
         deadline = self._deadlines.after(timeout_s)
         declared = self._declared()
         figures = sorted(self._task_charts.names(ChartFilter(hours=HOURS)), key=lambda it: it.ended)
-        seen = [(each.app, each.name) for each in figures if each.name][:NAMES_MAX]
+        names = ((each.app, each.name) for each in figures if each.name)
+        seen = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
         found = []
         for app, name in sorted({*declared, *seen}):
             wanted = TaskFilter(apps=(app,), names=(name,), limit=TASKS_MAX)
@@ -78,6 +80,14 @@ class PeriodicTasks(UseCases):
                     )
                 )
         return found
+
+    def _may_be_periodic(self, app: str, name: str) -> bool:
+        record = self._records.app(app)
+        application = record and self._find_application(None, record)
+        if application is None or not application.is_beat_schedule_whole:
+            return True
+        # An entry that does not run every day has no declared period.
+        return name in application.single_beat_tasks
 
     def _declared(self) -> dict[tuple[str, str], float]:
         """Return the period of each entry of beat that Cyme has not taken over."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -23,18 +24,29 @@ from cyme.errors import (
     BrokerUnavailable,
     Conflict,
     CymeError,
+    DeadlineExceeded,
     InvalidRequest,
     NotSupported,
+    Unavailable,
     WorkerStartFailed,
 )
-from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
-from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
+from cyme.features.schedules.rules.beat_entries import (
+    EARLY_S_MAX,
+    missed_run,
+    names_of,
+    schedule_of,
+    sent_runs,
+)
+from cyme.features.schedules.rules.timetable import LATE_S_MAX, is_run_id, last_due
 from cyme.features.schedules.use_cases import Schedules
+from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.access import Caller, Role, require
-from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
+from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Broker, Record
+from cyme.monitoring.listing.filters import TaskFilter
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
+from cyme.values import replace
 
 logger = logging.getLogger(__name__)
 
@@ -43,6 +55,11 @@ READ_TIMEOUT_S: Final = 60.0
 
 #: Timeout for a branch to search its processes for a beat, in seconds.
 SEARCH_TIMEOUT_S: Final = 5.0
+
+#: The history is searched for the runs that beat has not saved: for this many seconds in all, and
+#: among this many of the latest tasks of a name.
+HISTORY_TIMEOUT_S: Final = 10.0
+ARRIVALS_MAX: Final = 200
 
 #: Interval between checks for changes, in seconds.
 FOLLOW_S: Final = timer_s(10.0)
@@ -80,9 +97,11 @@ class BeatSchedules(UseCases):
         schedules: Schedules,
         gateway: TaskGateway,
         machine: Machine,
+        task_reports: TaskReports,
     ) -> None:
         super().__init__(context)
         self._machine = machine
+        self._task_reports = task_reports
         self._applications = applications
         self._schedules = schedules
         self._gateway = gateway
@@ -229,6 +248,8 @@ class BeatSchedules(UseCases):
                 f"beat running, or run it in one instance: cyme create instance {app.name}-beat "
                 f"-a {app.name} arguments=-B"
             )
+        if beat.entries and not app.follows_beat:
+            beat = replace(beat, entries=self._with_sent_runs(app, beat.entries, beat.source))
         taken = self._write(app, beat, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
         if not dry_run:  # a dry run wrote nothing, so the entries must be read again
             self._read[app.name] = loaded, beat.version
@@ -237,6 +258,35 @@ class BeatSchedules(UseCases):
             *taken,
             *(TakenOver(entry=it, name="", done="stops", why=why) for it in beat.stopping),
         ]
+
+    def _with_sent_runs(
+        self, app: App, entries: Sequence[BeatEntry], source: str
+    ) -> tuple[BeatEntry, ...]:
+        """Bring the entries up to date with the runs that the task history has."""
+        now = self._clock.wall()
+        names = names_of([entry.name for entry in entries])
+        by_task: dict[str, list[tuple[BeatEntry, float]]] = {}
+        for entry in (each for each in entries if not (each.once or each.at)):
+            blank = self._schedules.blank(app, names[entry.name])
+            with suppress(InvalidRequest):  # the comparison reports it
+                schedule = schedule_of(entry, blank, source=source, is_followed=False, now=now)
+                if due := missed_run(schedule, now):
+                    by_task.setdefault(entry.task, []).append((entry, due))
+        deadline = self._deadlines.after(HISTORY_TIMEOUT_S)
+        sent: dict[str, float] = {}
+        with suppress(Unavailable, DeadlineExceeded):  # then beat's own record counts
+            for task, missed in by_task.items():
+                dues = {entry.name: due for entry, due in missed}
+                arrivals = self._arrivals(app, task, min(dues.values()) - EARLY_S_MAX, deadline)
+                sent |= {name: dues[name] for name in sent_runs(missed, arrivals)}
+        return tuple(replace(it, since=sent.get(it.name, it.since)) for it in entries)
+
+    def _arrivals(self, app: App, task: str, since: float, deadline: float) -> list[float]:
+        """Return when the tasks of a name arrived that beat may have sent."""
+        wanted = TaskFilter(apps=(app.name,), names=(task,), since=since, limit=ARRIVALS_MAX)
+        tasks = self._task_reports.recent(wanted, timeout_s=self._deadlines.left_s(deadline))
+        own = (each for each in tasks if not (each.parent or is_run_id(each.uuid)))
+        return [at for each in own if (at := each.sent_at or each.received_at)]
 
     def _write(
         self, app: App, beat: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import operator
+import sys
 from typing import Any
 
 #: The days of a week and of a month, and the months.
@@ -52,6 +53,14 @@ def single_beat_tasks(app: Any) -> list[str]:
     entries = (each for each in app.conf.beat_schedule.values() if isinstance(each, dict))
     tasks = [str(each.get("task")) for each in entries]
     return sorted(each for each in tasks if tasks.count(each) == 1)
+
+
+def is_beat_schedule_whole(app: Any) -> bool:
+    """Return whether beat has a ``beat_schedule``, and no sign of entries in another place."""
+    # Many projects name their scheduler only in ``celery beat -S``, so an import counts too.
+    has_other = not sys.modules.keys().isdisjoint(("django_celery_beat", "redbeat"))
+    is_own = str(app.conf.beat_scheduler).replace(":", ".").startswith("celery.beat.")
+    return bool(app.conf.beat_schedule) and is_own and not has_other
 
 
 def beat_entries(app: Any) -> dict[str, str]:

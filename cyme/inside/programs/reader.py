@@ -27,6 +27,7 @@ from cyme.inside.programs.periodic_tasks import (
     beat_entries,
     beat_periods_s,
     interval_tasks,
+    is_beat_schedule_whole,
     single_beat_tasks,
 )
 from cyme.inside.programs.zone_names import name_of_zone
@@ -226,6 +227,7 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "beat_periods_s": detail(beat_periods_s, app, {}),
         "single_beat_tasks": detail(single_beat_tasks, app, []),
         "interval_tasks": detail(interval_tasks, app, []),
+        "is_beat_schedule_whole": detail(is_beat_schedule_whole, app, False),
         "beat_entries": detail(beat_entries, app, None),
         "data_paths": detail(data_paths, django_settings(), None),
         "routes": detail(routes, app, {}),

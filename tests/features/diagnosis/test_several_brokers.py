@@ -7,6 +7,7 @@ import pytest
 
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks, period_of
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.models.application import Application
 from cyme.models.records import Broker
 from cyme.values import replace
 from tests.controller.house import BROKER
@@ -168,3 +169,20 @@ def test_tasks_without_a_name_are_not_looked_at_for_a_period(shop):
     charts = SimpleNamespace(names=lambda _wanted: figures)
     found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
     assert [each.name for each in found] == ["sync"]
+
+
+@pytest.mark.parametrize(
+    ("is_whole", "names"), [(True, ["sweep", "weekly"]), (False, ["mail", "sweep", "weekly"])]
+)
+def test_steady_traffic_is_not_periodic_beside_a_whole_beat_schedule(shop, is_whole, names):
+    application = Application(
+        beat_periods_s=(("sweep", 60.0),),
+        single_beat_tasks=("sweep", "weekly"),
+        is_beat_schedule_whole=is_whole,
+    )
+    shop.has_application(application)
+    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("mail", "weekly")]
+    reports = SimpleNamespace(recent=lambda *_, **__: tasks(*reversed(EVEN)))
+    charts = SimpleNamespace(names=lambda _wanted: figures)
+    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    assert [each.name for each in found] == names

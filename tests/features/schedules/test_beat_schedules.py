@@ -8,6 +8,7 @@ from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
 from cyme.features.schedules.rules.beat_entries import missed_run
 from cyme.models.application import Application
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
+from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.house import House
 from tests.doubles import stub
@@ -30,6 +31,7 @@ def house():
     house.code.there["shop"] = Application(tasks=("shop.report",))
     house.admin.apps.put("shop", {"celery_app": "shop"})
     house.now = house.clock.wall()
+    house.service.task_reports.recent = lambda *_, **__: []
     yield house
     house.stop()
 
@@ -50,6 +52,15 @@ def test_runs_go_on_from_where_beat_has_stopped(house):
     assert (nightly.done, nightly.missed) == ("created", house.now - 30)
     assert (schedule(house).since, schedule(house).source) == (house.now - 90, "application")
     assert (new.done, new.missed, schedule(house, "new").since) == ("created", None, house.now)
+
+
+def test_a_run_that_the_history_has_is_not_sent_again(house):
+    house.tasks.beat = beat_with(entry(since=house.now - 90))
+    run = TaskSighting(uuid="u1", state="SUCCESS", at=house.now - 29, received_at=house.now - 30)
+    house.service.task_reports.recent = lambda *_, **__: [run]
+    assert [each.missed for each in take_over(house, dry_run=True)] == [None]
+    assert [each.missed for each in take_over(house)] == [None]
+    assert schedule(house).since == house.now - 30
 
 
 def test_nothing_is_taken_over_while_beat_runs(house):

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
+from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of, sent_runs
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import BeatEntry, SendingPlan, plan_of, with_plan
@@ -135,6 +135,22 @@ def planned(body="", **plan):
     return with_plan(
         json.dumps({"headers": {}, "properties": {}, "body": body}), SendingPlan(**plan)
     )
+
+
+@pytest.mark.parametrize(
+    ("dues", "arrivals", "sent"),
+    [
+        ([0], [0.2], ["0"]),
+        ([0], [-60, 20], []),
+        ([0], [0.2, 3, 7], []),  # ordinary traffic
+        ([0, 0], [0.2], []),  # either of them
+        ([0, 0], [0.2, 0.3], ["0", "1"]),
+        ([0, 30], [0.2], ["0"]),
+    ],
+)
+def test_a_run_that_beat_has_not_saved_counts_if_its_task_arrived(dues, arrivals, sent):
+    missed = [(BeatEntry(name=str(at), every_s=60.0), NOON + due) for at, due in enumerate(dues)]
+    assert sent_runs(missed, [NOON + each for each in arrivals]) == sent
 
 
 def test_a_missed_run_past_the_starting_deadline_is_not_announced():

@@ -96,7 +96,7 @@ function noteOn(/** @type {Schema.TakenOverReply} */ { entry, name, done, why, m
   if (done === "refused" || done === "stops") return why;
   return [
     name !== entry && `Its name in Cyme is ${name}.`,
-    missed && `The run of ${dayIn(missed)} was missed, and is sent.`,
+    missed && `Cyme has found no run for ${dayIn(missed)}, and sends it.`,
     why && `${why[0].toUpperCase()}${why.slice(1)}.`,
   ]
     .filter(Boolean)

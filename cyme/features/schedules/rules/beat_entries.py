@@ -1,6 +1,7 @@
 """Converts entries of Celery beat to schedules.
 
 - A run that became due after beat stopped is sent, and intervals keep their phase.
+- Beat saves its last runs only every few minutes. So a run also counts as sent if its task arrived.
 - Runs that were due while Cyme followed the application count as sent.
 - A one-off entry is sent even if its time has passed, unless it was sent already.
 """
@@ -12,13 +13,19 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from hashlib import blake2b
+from math import inf
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
 from cyme.features.schedules.rules.changes import TIMES, earlier_runs, is_retimed
 from cyme.features.schedules.rules.recurrence import Recurrence, recurrence_of
 from cyme.features.schedules.rules.stored_messages import with_message
-from cyme.features.schedules.rules.timetable import is_past_deadline, last_run, recurrence
+from cyme.features.schedules.rules.timetable import (
+    LATE_S_MAX,
+    is_past_deadline,
+    last_run,
+    recurrence,
+)
 from cyme.features.schedules.rules.zones import zone_named
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import BeatEntry, plan_of
@@ -27,6 +34,9 @@ from cyme.values import replace
 
 #: The fields of a schedule that come from the entry.
 _COPIED: Final = ("task", "arguments", "queue", "priority", "timezone", *TIMES)
+
+#: The clock of a worker may be this many seconds behind that of beat.
+EARLY_S_MAX: Final = 1.0
 
 _NOT_NAMES: Final = re.compile(r"[^A-Za-z0-9._-]+")
 
@@ -121,6 +131,25 @@ def missed_run(schedule: Schedule, now: float) -> float | None:
     """Return the due time of the run that beat missed and Cyme will send, or None."""
     due = _last_unsent(schedule, now)
     return None if due is None or is_past_deadline(schedule, due, now) else due
+
+
+def sent_runs(missed: Sequence[tuple[BeatEntry, float]], arrivals: Sequence[float]) -> list[str]:
+    """Return the names of the entries whose run beat has sent, though it has not saved that.
+
+    Args:
+        missed: The entries of one task, each with the due time of the run that seems missed.
+        arrivals: When that task was sent, or else received.
+    """
+    span_s = EARLY_S_MAX + LATE_S_MAX
+    # More arrivals than this are ordinary traffic, which proves nothing.
+    most = sum(1 + span_s // (entry.every_s or inf) for entry, _ in missed)
+    names = []
+    for entry, due in missed:
+        together = sum(abs(other - due) <= EARLY_S_MAX for _, other in missed)
+        arrived = sum(due - EARLY_S_MAX < at <= due + LATE_S_MAX for at in arrivals)
+        if together <= arrived <= most:
+            names.append(entry.name)
+    return names
 
 
 def _last_unsent(schedule: Schedule, now: float) -> float | None:

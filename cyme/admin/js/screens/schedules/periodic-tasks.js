@@ -24,7 +24,7 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     { id: "name", label: "Task", head: true, value: (row) => row.name, render: (row) => link(row.name, address(row)) },
     appColumn(href),
     { id: "every", label: "About every", value: (row) => duration(row.every_s) },
-    { id: "source", label: "Known from", value: (row) => (row.is_declared ? "beat_schedule" : "its runs") },
+    { id: "source", label: "Known from", value: (row) => (row.is_declared ? "beat_schedule" : "a guess from its runs") },
     {
       id: "last",
       label: "Last run",
@@ -42,7 +42,7 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     tone: (row) => (row.last?.state === "FAILURE" ? "bad" : ""),
   });
   const node = panel(
-    { title: "Sent by beat", note: "Or by another timer. Cyme only sees them.", flush: true },
+    { title: "Sent by beat", note: "Or by another timer. Cyme only sees them, and may miss a rare one.", flush: true },
     table.node,
   );
   node.hidden = true;
