@@ -65,14 +65,24 @@ def test_it_is_shown_what_workers_run_with_and_who_says_so(workshop, open_page, 
     code = tmp_path / "kiosk.py"
     code.write_text(
         "from celery import Celery\napp = Celery('kiosk')\napp.conf.timezone = 'Asia/Tokyo'\n"
+        "app.conf.worker_concurrency = 3\n"
     )
     workshop.put("/kiosk/", celery_app="kiosk", workdir=str(tmp_path), pool="threads")
     page = open_page(workshop, "/admin/apps/kiosk")
     shown = page.get_by_role("region", name="Effective settings")
     expect(shown).to_contain_text("Asia/Tokyo application")
     expect(shown).to_contain_text("threads set here")
-    workshop.put("/kiosk/", pool="solo")
-    expect(shown).to_contain_text("solo set here")
+    press(page.locator("#main"), "Create instance")
+    form = dialog(page, "Create an instance")
+    size = form.get_by_label("Max concurrency")
+    expect(size).to_have_attribute("placeholder", "from the application: 3")
+    expect(form.get_by_label("Pool", exact=True)).to_contain_text("From the app: threads")
+    form.locator("[name=app]").fill("another")
+    expect(size).to_have_attribute("placeholder", "default: 1")
+    expect(form.get_by_label("Pool", exact=True)).to_contain_text("Default: prefork")
+    press(form, "Cancel")
+    workshop.put("/kiosk/", pool="prefork")
+    expect(shown).to_contain_text("prefork set here")
     code.write_text("raise ValueError('no key')\n")
     press(shown, "Read again")
     expect(shown).to_contain_text("no key")

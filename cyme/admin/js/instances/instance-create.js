@@ -24,6 +24,9 @@ export async function createInstance(
     queues,
     lead: Object.values(lead).map((each) => each.node),
   });
+  const inherit = () => void form.inherit(api, live.apps.get(lead.app.value().trim()));
+  lead.app.input.addEventListener("input", inherit);
+  inherit();
   const create = async () => {
     const [home, name] = [lead.app.value().trim(), lead.name.value().trim()];
     const { values, faults } = form.read();
@@ -41,7 +44,11 @@ export async function createInstance(
     title: "Create an instance",
     size: "large",
     body: [
-      h("p", { class: "lead" }, "One Celery worker that Cyme keeps running. Empty fields use the app's values."),
+      h(
+        "p",
+        { class: "lead" },
+        "One Celery worker that Cyme keeps running. An empty field shows the value that applies.",
+      ),
       form.element,
     ],
     actions: [

@@ -71,13 +71,12 @@ function effectOf(/** @type {Parameter} */ field, pool, /** @type {WorkerRow} */
 }
 
 function shownPair(/** @type {Parameter} */ field, /** @type {WorkerRow} */ before, after, app) {
+  const told = /** @type {Schema.AppReply} */ (app)?.told ?? [];
   const was = editedValue(before, field.name);
   if (field.kind === "env") return envPair(was ?? {}, after ?? {});
-  const from = isOwn(field, before) ? shownValue(field, was) : `${shownValue(field, was)} (from the app)`;
-  if (after === null && before.own !== undefined) {
-    const appValue = app?.[field.name] ?? null;
-    return [from, appValue === null ? "from the app" : `${shownValue(field, appValue)} (from the app)`];
-  }
+  const inherited = (value) => shownValue(field, value) + (told.includes(field.name) ? " (from the app)" : "");
+  const from = isOwn(field, before) ? shownValue(field, was) : inherited(was);
+  if (after === null && before.own !== undefined) return [from, inherited(app?.[field.name] ?? null)];
   if (field.kind === "broker" && typeof after === "string") return [from, maskedUrl(after)];
   return [from, shownValue(field, after)];
 }

@@ -38,7 +38,8 @@ export async function editWorker(
   const app = noun === "instance" ? await api.get(api.path(before.app)) : null;
   const home = noun === "instance" ? before.app : name;
   const queues = live.queues.ofApp(home).map((queue) => queue.name);
-  const form = new WorkerForm({ noun, before, app, role: session.role, queues, only });
+  const form = new WorkerForm({ noun, before, role: session.role, queues, only });
+  if (app) void form.inherit(api, app);
   const note = h("p", { class: "worker-form-note", role: "status" });
   const edit = { noun, path, name, app, api, live, form, note, tag: read.tag, before };
   return openDialog({

@@ -1,14 +1,16 @@
 /* The form for the worker settings of an app or an instance.
 
-   const form = new WorkerForm({ noun: "app", before, app, role, queues, lead });
-       before: the edited object, {} for a new one; app: an instance's app, if known;
+   const form = new WorkerForm({ noun: "app", before, role, queues, lead });
+       before: the edited object, {} for a new one;
        queues: names to suggest; lead: elements that come first; only: the parameters to show, if not all
    form.element
    form.fields      by parameter, as dialogs take them
+   form.inherit(api, app)   shows what the empty fields of an instance get from an app; none for a new app
    form.read()      { values, faults }: the changed values and their errors, by parameter */
 
 import { field } from "../widgets/dialog.js";
 import { h } from "../dom.js";
+import { applicationOf } from "../format.js";
 import { GROUPS } from "../parameters.js";
 import { editedValue, fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
 
@@ -18,6 +20,15 @@ const FLAGS = [
 ];
 const WIDE = new Set(["env", "text", "broker", "url", "names", "choices", "path"]);
 const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
+
+/** The setting of a Celery application that applies while a parameter is not set. */
+const SETTINGS = {
+  pool: "worker_pool",
+  min_concurrency: "worker_concurrency",
+  max_concurrency: "worker_concurrency",
+  broker: "broker_url",
+  result_backend: "result_backend",
+};
 
 const SHIPPED =
   "The code is shipped, and /bundle stands for its directory. A directory outside of it replaces that code.";
@@ -35,23 +46,23 @@ export class WorkerForm {
   #shown;
   /** @type {WorkerRow} */
   #before;
-  /** @type {WorkerRow} */
+  /** @type {Schema.AppReply} */
   #app;
+  /** @type {Schema.ApplicationReply["settings"]} */
+  #settings = [];
 
   /**
    * @param {object} options
    * @param {"app" | "instance"} options.noun
    * @param {WorkerRow} options.before
-   * @param {WorkerRow} [options.app]
    * @param {string} options.role
    * @param {string[]} [options.queues]
    * @param {HTMLElement[]} [options.lead]
    * @param {string[]} [options.only]
    */
-  constructor({ noun, before, app = null, role, queues = [], lead = [], only = null }) {
+  constructor({ noun, before, role, queues = [], lead = [], only = null }) {
     this.#noun = noun;
     this.#before = before;
-    this.#app = app;
     this.#shown = fieldsOf(noun).filter((each) => !only || only.includes(each.name));
     this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
     // An operator may hide the arguments of tasks, but not show them.
@@ -69,6 +80,24 @@ export class WorkerForm {
       ),
     );
     for (const part of BROKER_PARTS) this.fields[part] = this.fields.broker;
+  }
+
+  async inherit(/** @type {Api} */ api, /** @type {Schema.AppReply} */ app) {
+    this.#app = app;
+    this.#showUsual([]);
+    if (!applicationOf(app)) return;
+    // The form works without the settings of an application that does not load.
+    const application = await api.get(api.path(app.name, "application")).catch(() => null);
+    if (application && app === this.#app) this.#showUsual(application.settings);
+  }
+
+  #showUsual(/** @type {Schema.ApplicationReply["settings"]} */ settings) {
+    this.#settings = settings;
+    for (const spec of fieldsOf(this.#noun).filter((each) => each.kind !== "names")) {
+      const { input } = this.fields[spec.name];
+      if (input.tagName === "SELECT") input.firstChild.textContent = this.#emptyOption(spec);
+      else input.placeholder = this.#usual(spec);
+    }
   }
 
   read() {
@@ -116,10 +145,7 @@ export class WorkerForm {
       hint,
       value: text,
       type: { choice: "select", flag: "select", env: "textarea" }[kind],
-      options: [
-        ["", this.#noun === "app" ? `Default: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
-        ...(spec.choices ?? FLAGS),
-      ],
+      options: [["", this.#emptyOption(spec)], ...(spec.choices ?? FLAGS)],
       placeholder: { queues: queues.slice(0, 3).join(", "), unset_env: "none" }[name] ?? usual,
       attributes: { autocapitalize: "none", inputmode: kind === "number" && "numeric" },
     });
@@ -137,11 +163,20 @@ export class WorkerForm {
     return textOf(spec, editedValue(this.#before, spec.name));
   }
 
-  /** Returns the value that applies if the field is empty. */
+  #emptyOption(/** @type {Parameter} */ spec) {
+    const usual = this.#usual(spec);
+    return this.#noun === "app" ? `Default: ${usual}` : usual.replace(/^./, (first) => first.toUpperCase());
+  }
+
+  /** Returns the value that applies if the field is empty, and where it comes from. */
   #usual(/** @type {Parameter} */ spec) {
     if (this.#noun === "app") return spec.usual ?? "";
-    const inherited = this.#app?.[spec.name] ?? this.#before[spec.name];
-    const shown = inherited === null || inherited === undefined ? spec.usual : shownValue(spec, inherited);
-    return `from the app${shown ? `: ${shown.split("\n")[0]}` : ""}`;
+    const app = this.#app;
+    if (app?.told.includes(spec.name)) return `from the app: ${shownValue(spec, app[spec.name]).split("\n")[0]}`;
+    const setting = this.#settings.find((each) => each.name === SETTINGS[spec.name]);
+    if (setting?.origin === "application" && setting.value) return `from the application: ${setting.value}`;
+    const size = SETTINGS[spec.name] === "worker_concurrency" && app?.default_concurrency;
+    if (size) return `from the app: ${size}`;
+    return spec.usual ? `default: ${spec.usual}` : "";
   }
 }

@@ -24,7 +24,11 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     { id: "name", label: "Task", head: true, value: (row) => row.name, render: (row) => link(row.name, address(row)) },
     appColumn(href),
     { id: "every", label: "About every", value: (row) => duration(row.every_s) },
-    { id: "source", label: "Known from", value: (row) => (row.is_declared ? "beat_schedule" : "a guess from its runs") },
+    {
+      id: "source",
+      label: "Known from",
+      value: (row) => (row.is_declared ? "beat_schedule" : "a guess from its runs"),
+    },
     {
       id: "last",
       label: "Last run",
