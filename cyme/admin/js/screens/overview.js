@@ -16,8 +16,9 @@ import {
   waitingText,
 } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
-import { link, meter, notice, panel, screenHead, toneOf } from "../parts.js";
+import { link, meter, notice, panel, pausedBadge, screenHead, toneOf } from "../parts.js";
 import { releaseAnnotations } from "../apps/release-annotations.js";
+import { missingCounts } from "../tasks/missing-periods.js";
 import { periodOf, periodSelect } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
@@ -28,8 +29,10 @@ const EVENTS_SHOWN = 8;
 const REGRESSIONS_SHOWN = 5;
 const REGRESSIONS_MS = 60_000;
 const REVIEW_DELAY_MS = 2000;
-/** Tasks are counted for this long, so the guide does not come back when the counts fall to zero. */
-const NEW_FOR_MS = 10 * 60_000;
+/** The vitals count the tasks of this many seconds. */
+const COUNTED_S = 600;
+/** So the guide does not come back when the counts fall to zero. */
+const NEW_FOR_MS = COUNTED_S * 1000;
 const STATES = [
   "running",
   "starting",
@@ -79,6 +82,7 @@ export async function mount(root, /** @type {Context} */ context) {
     reviewLine(context),
     regressions(context),
     missing.node,
+    missingCounts(context, COUNTED_S),
     figures.node,
     workers?.node,
     chart.node,
@@ -304,7 +308,7 @@ function throughput(/** @type {Context} */ context) {
     const latest = live.events.all().find((event) => event.kind.startsWith("release."))?.id;
     if (latest === annotated) return;
     annotated = latest;
-    chart.annotate(await releaseAnnotations(context, { since: 600 }));
+    chart.annotate(await releaseAnnotations(context, { since: COUNTED_S }));
   };
   return {
     node,
@@ -356,6 +360,7 @@ function states(/** @type {Context} */ { live, href }) {
 
 function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: QueueUsage) => QueueUsage} */ completed) {
   let deepest = 1;
+  const isUnserved = (/** @type {QueueUsage} */ row) => row.consumers === 0 && row.depth > 0 && !live.isPaused(row);
   const table = shortTable({
     label: "Deepest queues",
     key: (row) => `${row.app}/${row.name}`,
@@ -365,10 +370,11 @@ function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: Queu
         id: "name",
         label: "Queue",
         head: true,
-        value: (row) => row.name,
+        value: (row) => `${row.name} ${live.isPaused(row)}`,
         render: (row) => [
           link(row.name, href("queues", row.app, row.name), { class: "strong" }),
           h("span", { class: "quiet of-app" }, row.app),
+          pausedBadge(live, row),
         ],
       },
       figureColumn("depth", "Waiting", (row) => row, waitingText),
@@ -401,12 +407,12 @@ function queues(/** @type {Context} */ { live, href, go }, /** @type {(row: Queu
         id: "consumers",
         label: "Consumers",
         align: "end",
-        value: (row) => row.consumers,
-        render: (row) => h("span", { class: row.consumers === 0 && row.depth ? "bad" : "" }, count(row.consumers)),
+        value: (row) => `${row.consumers} ${isUnserved(row)}`,
+        render: (row) => h("span", { class: isUnserved(row) ? "bad" : "" }, count(row.consumers)),
       },
     ],
     open: (row) => go(href("queues", row.app, row.name)),
-    tone: (row) => (row.error ? "warn" : row.consumers === 0 && row.depth ? "bad" : ""),
+    tone: (row) => (row.error || live.isPaused(row) ? "warn" : isUnserved(row) ? "bad" : ""),
   });
   const none = h("p", { class: "table-none" });
   const node = panel(

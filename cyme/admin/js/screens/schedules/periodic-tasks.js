@@ -8,7 +8,7 @@ import { badge, link, panel, time } from "../../parts.js";
 import { appColumn, figureColumn } from "../../table/columns.js";
 import { shortTable } from "../../table/table-short.js";
 import { taskBadge } from "../../tasks/task-view.js";
-import { pause } from "../../widgets/waiting.js";
+import { poll } from "../../widgets/waiting.js";
 
 const LOOK_MS = 15_000;
 
@@ -24,7 +24,11 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     { id: "name", label: "Task", head: true, value: (row) => row.name, render: (row) => link(row.name, address(row)) },
     appColumn(href),
     { id: "every", label: "About every", value: (row) => duration(row.every_s) },
-    { id: "source", label: "Known from", value: (row) => (row.is_declared ? "beat_schedule" : "its runs") },
+    {
+      id: "source",
+      label: "Known from",
+      value: (row) => (row.is_declared ? "beat_schedule" : "a guess from its runs"),
+    },
     {
       id: "last",
       label: "Last run",
@@ -42,22 +46,17 @@ export function periodicTasks(/** @type {Context} */ { api, go, href, signal }, 
     tone: (row) => (row.last?.state === "FAILURE" ? "bad" : ""),
   });
   const node = panel(
-    { title: "Sent by beat", note: "Or by another timer. Cyme only sees them.", flush: true },
+    { title: "Sent by beat", note: "Or by another timer. Cyme only sees them, and may miss a rare one.", flush: true },
     table.node,
   );
   node.hidden = true;
-  const follow = async () => {
-    while (!signal.aborted) {
-      // The shell's banner reports an unreachable branch.
-      const rows = !document.hidden && (await api.get("/cluster/periodic-tasks/", { signal }).catch(() => null));
-      if (rows) {
-        table.setRows(rows);
-        node.hidden = !rows.length;
-        changed();
-      }
-      await pause(LOOK_MS);
-    }
-  };
-  void follow();
+  poll(signal, LOOK_MS, async () => {
+    // The shell's banner reports an unreachable branch.
+    const rows = await api.get("/cluster/periodic-tasks/", { signal }).catch(() => null);
+    if (!rows) return;
+    table.setRows(rows);
+    node.hidden = !rows.length;
+    changed();
+  });
   return { node, areThere: () => !node.hidden };
 }
