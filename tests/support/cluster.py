@@ -128,6 +128,7 @@ class FakeWatching:
 
         self.pollers = QueuePollers()
         self.depths: dict[str, int] = {}
+        self.depth_doubt = ""
         self.queue_vitals: tuple[QueueVitals, ...] = ()
         self.asked = 0
         self.failure: CymeError | None = None
@@ -162,7 +163,8 @@ class FakeWatching:
     ) -> Mapping[str, QueueStatus]:
         if self.failure is not None:
             raise self.failure
-        return {name: QueueStatus(depth=self.depths.get(name, 0)) for name in queues}
+        doubt = self.depth_doubt
+        return {it: QueueStatus(depth=self.depths.get(it, 0), depth_doubt=doubt) for it in queues}
 
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
         if self.failure is not None:

@@ -269,7 +269,8 @@ def _is_left_by_instance(held: QuietTask, signs: Signs) -> bool:
 
 
 def _content(status: QueueStatus) -> QueueContent:
-    is_empty = status.is_missing or (status.depth == 0 and not status.hidden)
+    has_more = status.hidden or status.depth_doubt
+    is_empty = status.is_missing or (status.depth == 0 and not has_more)
     return QueueContent(is_empty, status.consumers)
 
 

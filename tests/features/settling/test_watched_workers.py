@@ -165,6 +165,12 @@ def test_a_sent_task_has_ended_if_the_broker_lacks_it(watch, depth, deliveries, 
     assert watch.after(6, "a") == [state]
 
 
+def test_a_queue_whose_depth_may_be_incomplete_may_hold_a_task(watch):
+    watch.reports("sent", "a", node="web@pod", name="pay")
+    watch.queue_monitor.depth_doubt = "Cyme could not search all keys"
+    assert watch.after(6, "a") == ["PENDING"]
+
+
 def test_nobody_is_asked_about_the_tasks_of_a_filled_queue(watch):
     watch.reports("sent", "a", node="web@pod", name="pay")
     row = QueueVitals(app="shop", name="orders", broker=BROKER.masked_url, depth=9)
