@@ -68,7 +68,7 @@ def ground(tmp_path, monkeypatch):
 
 def request_of(receipt):
     message = SimpleNamespace(delivery_tag=receipt)
-    return SimpleNamespace(message=message, id="uuid", name="mail", acknowledged=False)
+    return SimpleNamespace(message=message, id="uuid", type="mail", acknowledged=False)
 
 
 def test_messages_are_extended_after_half_of_their_timeout_in_full_batches(ground):

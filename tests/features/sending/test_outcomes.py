@@ -96,4 +96,4 @@ def test_only_an_application_that_answers_has_tasks_that_are_acknowledged_late(h
     house.tasks.late, late, names = {"pay"}, house.service.tasks.late, frozenset({"pay", "mail"})
     assert [late(app, names) for app in ("shop", "plain", "gone")] == [("pay",), (), ()]
     house.tasks.failure = Unavailable("It does not load.")
-    assert late("shop", names) == ()
+    assert late("shop", names) is None
