@@ -232,9 +232,9 @@ class Lookup:
         """Return the brokers in use with their queues. All callers share the result."""
         return self._in_use.get()
 
-    def assume_queues(self, app: str, names: Iterable[str]) -> None:
-        """Set the queues without a record that ``brokers_and_queues`` has too."""
-        assumed = [(AppName(app), name) for name in names]
+    def assume_queues(self, queues: Iterable[tuple[str, str]]) -> None:
+        """Set the queues without a record that ``brokers_and_queues`` has too, with their apps."""
+        assumed = [(AppName(app), name) for app, name in queues]
         if assumed != self._assumed:
             self._assumed = assumed
             self._in_use.expire()

@@ -50,7 +50,7 @@ BROKERS_MAX: Final = 64
 BYTES_MAX: Final = 240_000
 
 #: Bytes of a row without its texts. It has either rates or their bounds.
-_ROW_BYTES: Final = 231
+_ROW_BYTES: Final = 245
 
 STOP_TIMEOUT_S: Final = 2.0
 

@@ -378,8 +378,11 @@ def test_a_watched_worker_that_has_ended_is_not_up(branch):
 
 
 def test_a_length_that_may_be_incomplete_is_marked(branch, filled):
-    assert up(branch.client, "cyme_queue_length_incomplete") == {}
+    def mark():
+        name = "cyme_queue_length_incomplete"
+        return value(samples(filled), name, queue_name="mails", broker=KEY)
+
+    assert mark() == 0
     (row,) = branch.queue_monitor.queue_vitals
     branch.queue_monitor.queue_vitals = (replace(row, depth_doubt="so"),)
-    marked = value(samples(filled), "cyme_queue_length_incomplete", queue_name="mails", broker=KEY)
-    assert marked == 1
+    assert mark() == 1

@@ -172,8 +172,9 @@ class FakeBrowser:
         self.taken += self.must_take and may_take
         tasks = [each for each in self.tasks if each.queue in queues]
         is_shown = may_take or not self.must_take
+        unreadable = {name: why for name, why in self.unreadable.items() if name in queues}
         yield FakePass(
-            tasks, is_shown=is_shown, shows_taken=not self.must_take, unreadable=self.unreadable
+            tasks, is_shown=is_shown, shows_taken=not self.must_take, unreadable=unreadable
         )
 
     def peek(self, broker: Broker, queues: Sequence[str], count: int, *, timeout_s: float) -> Peek:

@@ -246,7 +246,7 @@ def _of_queues(
         if row.oldest_s is not None:
             ages[labels] = max(row.oldest_s, ages.get(labels, 0.0))
     yield _family("celery_queue_length", lengths.items())
-    yield _family("cyme_queue_length_incomplete", (+doubted).items())
+    yield _family("cyme_queue_length_incomplete", doubted.items())
     yield _family("cyme_queue_reserved", reserved.items())
     yield _family("cyme_queue_waiting", [(at, lengths[at] + reserved[at]) for at in lengths])
     yield _family("cyme_queue_figures_age_seconds", looks.items())

@@ -125,7 +125,7 @@ _QUEUES: Final = (
     _gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
     _gauge(
         "cyme_queue_length_incomplete",
-        "1 for a queue in which more messages may wait than its length shows",
+        "Whether more messages may wait in a queue than its length shows",
         *("queue_name", "broker"),
     ),
     _gauge(

@@ -227,4 +227,4 @@ class Watching(UseCases):
                 try:
                     self._queues.put(app, name, caller=_CALLER, timeout_s=WRITE_TIMEOUT_S)
                 except InvalidRequest as exc:
-                    self._log.warn("cannot watch a queue", exc.detail)
+                    self._log.warn("cannot declare a queue", exc.detail)

@@ -22,13 +22,22 @@ def diagnosed(fleet):
 
 
 def test_the_brokers_queues_count_until_a_worker_shows_whose_they_are(fleet):
-    fleet.service.parts.surveys.queues = {"celery", "invoices", "no name", "dq.w1"}
+    fleet.service.parts.surveys.queues = {"celery", "invoices", "dq.w1"}
     step(fleet)
     assert diagnosed(fleet) == {"celery": ("shop",), "invoices": ("shop",)}
     assert queues_of(fleet, "shop") == []
     join(fleet, "a@h", "invoices", announcement=BILLING)
     step(fleet)
     assert diagnosed(fleet) == {"invoices": ("billing",)}
+
+
+def test_a_queue_whose_name_no_record_may_have_counts_with_and_without_workers(fleet):
+    fleet.service.parts.surveys.queues = {"build:large"}
+    step(fleet)
+    assert diagnosed(fleet) == {"build:large": ("shop",)}
+    join(fleet, "a@h", "build:default", announcement=BILLING)
+    step(fleet)
+    assert diagnosed(fleet) == {"build:default": ("billing",)}
 
 
 def test_beside_workers_a_queue_with_tasks_is_listed(fleet):
