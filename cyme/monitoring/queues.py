@@ -47,10 +47,10 @@ BROKERS_MAX: Final = 64
 
 #: Maximum bytes of the rows that one branch reports. They must fit into a reply to another branch,
 #: together with the vitals of a thousand instances.
-BYTES_MAX: Final = 240_000
+BYTES_MAX: Final = 242_000
 
 #: Bytes of a row without its texts. It has either rates or their bounds.
-_ROW_BYTES: Final = 245
+_ROW_BYTES: Final = 244
 
 STOP_TIMEOUT_S: Final = 2.0
 
