@@ -383,7 +383,7 @@ export function time(at, form = "ago") {
   return node;
 }
 
-/** The mark beside the name of a paused queue. */
+/** Returns the mark of a paused queue; false for any other. */
 export function pausedBadge(/** @type {Live} */ live, /** @type {Named} */ queue) {
   return live.isPaused(queue) && [" ", badge("paused", "warn", "Workers take no messages from this queue")];
 }

@@ -53,7 +53,9 @@ def _with_pauses(session: Session, rows: list[QueueRow]) -> list[QueueRow]:
     paused = {(app.name, name) for app in apps for name in app.paused_queues}
 
     def marked(row: QueueRow) -> QueueRow:
-        trouble = "; ".join(filter(None, ("it is paused", row.trouble)))
+        if "queue-paused" in (row.alerts or ()):
+            return row
+        trouble = "; ".join(filter(None, (f"{row.name} is paused", row.trouble)))
         return QueueRow({**row, "trouble": trouble})
 
     return [marked(row) if (row.app, row.name) in paused else row for row in rows]

@@ -118,12 +118,13 @@ def test_pause_a_queue(shop, person):
     uuid = held_task(shop, "total", "queued")
     expect(panel(person, "Waiting tasks")).to_contain_text("1 in the queue", timeout=STEP_MS)
     person.reads("They still run")
-    assert "it is paused" in shop.cyme("get", "queues").out
+    assert f"{shop.queue} is paused" in shop.cyme("get", "queues").out
     address = person.page.url
     for screen in ("", "queues", f"apps/{shop.app}"):
         person.page.evaluate(GO, f"/admin/{screen}")
         link = person.main.locator(f'a[href$="/queues/{shop.app}/{shop.queue}"]')
-        expect(link.locator("..").get_by_text("paused", exact=True)).to_be_visible()
+        row = link.locator("xpath=ancestor::*[self::tr or self::li][1]")
+        expect(row.get_by_text("paused", exact=True)).to_be_visible()
 
     person.page.goto(address)
     person.press("Resume")

@@ -2,7 +2,7 @@
 
    const table = workerTable(context, label);   table.node   table.setRows(workers)
    workerColumns(context)     the columns of that table
-   failedText(worker)         "2 (+ 5 before its start)"
+   failedText(worker)         "2 (+ 5 earlier)"
    kindOf(worker)     "supervised", "attached" or "plain" */
 
 import { busyOf } from "./figures.js";
@@ -20,7 +20,7 @@ export function kindOf(/** @type {Schema.RunningWorkerReply} */ worker) {
 /** The failures of earlier workers of its name stay apart, because its other figures are its own. */
 export function failedText(/** @type {Schema.RunningWorkerReply} */ { instance, failed, failed_earlier: earlier }) {
   if (instance) return NOTHING;
-  return count(failed) + (earlier ? ` (+ ${count(earlier)} before its start)` : "");
+  return count(failed) + (earlier ? ` (+ ${count(earlier)} earlier)` : "");
 }
 
 export function workerTable(/** @type {Context} */ context, /** @type {string} */ label) {

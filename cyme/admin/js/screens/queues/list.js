@@ -129,17 +129,12 @@ class QueueList {
     const { href, go, live } = this.context;
     const usage = (row) => this.#usage(row);
     const of = (/** @type {keyof QueueUsage} */ member) => (row) => usage(row)?.[member] ?? null;
-    const name = nameColumn((/** @type {QueueRow} */ row) => href("queues", row.app, row.name));
     return createTable({
       label: "Queues",
       key: (row) => `${row.app}/${row.name}`,
       /** @type {TableColumn<QueueRow>[]} */
       columns: [
-        {
-          ...name,
-          watch: (row) => String(live.isPaused(row)),
-          render: (row) => [name.render(row), pausedBadge(live, row)],
-        },
+        nameColumn((row) => href("queues", row.app, row.name)),
         appColumn(href),
         figureColumn("depth", "Waiting", usage, waitingText, { value: (row) => allWaiting(usage(row)) }),
         figureColumn("oldest", "Oldest", usage, oldestWait, { value: of("oldest_s") }),
@@ -147,7 +142,7 @@ class QueueList {
         figureColumn("out", "Out", usage, (it) => queueRate(it, "out"), { value: of("out_rate"), hide: "narrow" }),
         figureColumn("consumers", "Consumers", of("consumers"), count, {
           watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row), live.isPaused(row)]),
-          render: (row) => renderConsumers(usage(row), live.isPaused(row)),
+          render: (row) => pausedBadge(live, row) || renderConsumers(usage(row)),
         }),
         {
           id: "note",
@@ -243,8 +238,8 @@ function toneOfQueue(/** @type {QueueUsage} */ usage) {
   return usage.oldest_s > LONG_S ? "warn" : "";
 }
 
-function renderConsumers(/** @type {QueueUsage} */ usage, isPaused) {
-  if (usage?.consumers === 0 && usage.depth > 0 && !isPaused)
+function renderConsumers(/** @type {QueueUsage} */ usage) {
+  if (usage?.consumers === 0 && usage.depth > 0)
     return badge("none", "bad", `Messages are waiting, and ${noConsumer(usage)}`);
   return count(usage?.consumers ?? null);
 }
