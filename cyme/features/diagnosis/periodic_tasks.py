@@ -83,7 +83,7 @@ class PeriodicTasks(UseCases):
 
     def _may_be_periodic(self, app: str, name: str) -> bool:
         record = self._records.app(app)
-        application = record and self._find_application(None, record)
+        application = None if record is None else self._find_application(None, record)
         if application is None or not application.is_beat_schedule_whole:
             return True
         # An entry that does not run every day has no declared period.
