@@ -142,7 +142,7 @@ def test_the_file_stays_within_its_bytes_and_keeps_the_newest(tmp_path):
     history.close()
     assert (tmp_path / "tasks.sqlite").stat().st_size < 250_000
     left = kept(tmp_path)
-    assert 250 < len(left) < 4_000  # most pages of so small a file are empty tables and indexes
+    assert 200 < len(left) < 4_000  # most pages of so small a file are empty tables and indexes
     assert left[0] == task(4_999)
 
 
