@@ -58,8 +58,11 @@ def worker_tasks(
         seen: Its tasks according to its events.
         now: By the worker's clock.
     """
-    held = seen if answer is None else answer.tasks
+    held = seen if answer is None else answer.tasks_with(seen)
     waiting = [each for each in held if each.holding is Holding.RESERVED]
+    reserved = len(waiting)
+    if answer is not None and Holding.RESERVED not in answer.missing:
+        reserved = answer.reserved
     return WorkerTasks(
         instance=instance,
         app=app,
@@ -78,6 +81,6 @@ def worker_tasks(
             )
             for each in sorted(held, key=lambda task: task.holding is not Holding.ACTIVE)
         ),
-        reserved=len(waiting) if answer is None else answer.reserved,
+        reserved=reserved,
         scheduled=0 if answer is None else answer.scheduled,
     )

@@ -166,6 +166,13 @@ def test_of_a_worker_that_is_silent_its_events_count():
     assert reported.tasks[0].runs_s == 10.0
 
 
+def test_events_stand_in_for_a_list_that_an_answer_lacks():
+    seen = (HeldTask(uuid="a", name="mail", holding=Holding.RESERVED),)
+    answer = WorkerAnswer(missing=frozenset({Holding.RESERVED}))
+    reported = worker_tasks("w1", "shop", answer, seen, {}, NOW)
+    assert ([each.uuid for each in reported.tasks], reported.reserved) == (["a"], 1)
+
+
 @pytest.mark.parametrize(
     ("task", "text"),
     [
