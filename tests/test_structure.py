@@ -165,7 +165,9 @@ def test_no_part_assigns_an_attribute_of_a_part_that_it_uses():
     objects = assigned_objects(*packages)
     kept = {each for each in objects if re.fullmatch(r"self\.[\w.]+", each)}
     # These are plain records of state, which their owners change.
-    assert kept <= {"self._me", "self._traffic", "self._watched_traffic", "self.traffic"}
+    of_counted_worker = {"self.arrivals", "self.balance", "self.losses"}
+    others = {"self._me", "self._traffic", "self._watched_traffic", "self.traffic"}
+    assert kept <= of_counted_worker | others
 
 
 def is_part(definition):

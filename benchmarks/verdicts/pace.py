@@ -23,7 +23,7 @@ _COARSE: dict[str, object] = {
     "cyme.monitoring.queue_poller.WANTED_PERIOD_S": 60.0,
     "cyme.monitoring.queue_poller.BUSY_PERIOD_S": 60.0,
     "cyme.monitoring.queue_poller.IDLE_PERIOD_S": 60.0,
-    "cyme.monitoring.lost_task_finder.LOST_TASK_SEARCH_PERIOD_S": 20.0,
+    "cyme.features.settling.duty.SETTLING_PERIOD_S": 20.0,
     "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
     # Only the reports on performance read these runs.
     "cyme.monitoring.history.history.TaskHistory.note_run": lambda *_: None,

@@ -92,7 +92,7 @@ def test_waiting_for_a_limit_is_explained_and_is_no_fault():
     found = with_limits(Diagnosis(), facts(waiting={"q": 7}, ready=1))
     assert not found.stuck
     assert found.summary == (
-        "Nothing is stuck. 7 tasks of call wait for the limit of 2 at once, and 2 run now. "
+        "Cyme has no finding. 7 tasks of call wait for the limit of 2 at once, and 2 run now. "
         "1 could start on a free worker."
     )
     removed = with_limits(

@@ -36,7 +36,7 @@ def test_a_branch_is_there_until_it_is_known_to_have_failed_or_left():
 
 def test_a_task_that_is_over_changes_no_more():
     final = {state.value for state in TaskState if state.is_final}
-    assert final == {"SUCCESS", "FAILURE", "REVOKED", "REJECTED", "LOST"}
+    assert final == {"SUCCESS", "FAILURE", "REVOKED", "REJECTED", "LOST", "UNKNOWN"}
     assert PENDING.state is TaskState.PENDING
 
 

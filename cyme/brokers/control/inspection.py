@@ -103,8 +103,6 @@ class CeleryInspections:
         return replace(inspection or Inspection(), workers=workers, is_loading=is_loading)
 
     def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
-        if broker.kind.is_relayed:
-            return None
         if not broker.kind.has_sessions:  # RabbitMQ takes them back when a connection ends
             return frozenset()
         with (

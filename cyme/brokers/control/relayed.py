@@ -92,6 +92,9 @@ class RelayedInspections(CeleryInspections):
         }
         return replace(inspection, workers=workers)
 
+    def delivered(self, broker: Broker, *, timeout_s: float) -> frozenset[str] | None:
+        return None
+
     def strays(
         self, broker: Broker, search: StraySearch, *, timeout_s: float
     ) -> Sequence[StrayQueue]:

@@ -182,7 +182,7 @@ class SettlingFacts(UseCases):
             each.task
             for each in tasks
             if each.task.kind is not LOST
-            and not broker.kind.is_relayed
+            and broker.kind.has_remote_control
             and (each.task.kind is not STARTED or acks_late.get(each.task.uuid) is not False)
         ]
         consumed = self._consumed(broker)

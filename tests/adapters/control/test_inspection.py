@@ -75,8 +75,8 @@ def test_rabbitmq_keeps_no_message_for_a_worker_that_has_ended(inspections):
     assert inspections.delivered(RABBITMQ, timeout_s=T) == frozenset()
 
 
-def test_the_delivered_messages_of_a_relayed_broker_are_not_known(inspections):
-    assert inspections.delivered(SQS, timeout_s=T) is None
+def test_the_delivered_messages_of_a_relayed_broker_are_not_known(relay):
+    assert RelayedInspections("b1", relay).delivered(SQS, timeout_s=T) is None
 
 
 def test_only_the_signs_that_another_branch_has_left_are_found(any_broker, inspections):
