@@ -20,6 +20,7 @@ from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.stacks import Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.outcomes import RETURN_S
 from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
@@ -78,6 +79,10 @@ def of_deviations():
     bereft = usual()
     ended(bereft, "lost")
     yield from bereft.run("." * 5, after_s=RETURN_S).findings(workers=CRASHED)
+    silent = usual()
+    for _ in range(5):
+        ended(silent, "unknown", exception=WhyUnknown.SILENT)
+    yield from silent.findings()
 
 
 def of_lost_work():

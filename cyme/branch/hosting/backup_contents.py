@@ -57,6 +57,7 @@ LEFT_OUT = {
     names.MOMENTS_FILE: "an old state would repeat periodic runs",
     names.LOCK_FILE: _OF_MACHINE,
     names.NO_WATCH_FILE: _DERIVED,
+    names.WATCH_FILE: _DERIVED,
     names.WAITING_WATCHES_DIR: _OF_MACHINE,
     "cyme.sqlite.lock": _OF_MACHINE,
     "tokens.lock": _OF_MACHINE,

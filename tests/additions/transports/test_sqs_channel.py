@@ -280,7 +280,7 @@ def test_the_journal_has_each_open_poll_and_each_task(worker, channel, amazon, c
     assert amazon.journal().polls == {"orders": clock.now + 10}
 
     (gate,) = worker.points.gates
-    request = SimpleNamespace(message=double(Message, delivery_tag="r1"), id="t1", name="pay")
+    request = SimpleNamespace(message=double(Message, delivery_tag="r1"), id="t1", type="pay")
     assert gate.admit(request)
     gate.on_ended(request)
     assert amazon.journal().handles == [handle]

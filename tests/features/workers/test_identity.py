@@ -261,8 +261,8 @@ def test_the_task_of_a_killed_worker_without_heartbeats_is_left_at_once(watched)
     watched.surveys.workers[NODE] = successor
     watched.surveys_after(20.0)
     watched.service.diagnoses.why()
-    ledger = watched.service.telemetry.collecting.sink_of(broker_key(BROKER)).ledger
-    assert ledger.has_left(ledger.recents.find("slow"), watched.clock.wall())
+    watched.service.settling.settle()
+    assert watched.service.task_reports.find("slow").state == "PENDING"
 
 
 def test_a_worker_without_heartbeats_is_asked_for_whole_arguments_in_good_time(watched):
