@@ -355,6 +355,7 @@ def _profile(
         paused_queues=paused_queue_names(queues),
         published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
         acks_late=late_acknowledgements(registered),
+        has_broadcast=bool(fanout_queue_names(queues)),
     )
 
 
