@@ -172,13 +172,13 @@ class Run:
         self.broker = self.broker or EmbeddedBroker(state, CLUSTER).addresses()[0].url
         return made
 
-    def restart(self, id_: str) -> Branch:
+    def restart(self, id_: str, options: Sequence[str] = ()) -> Branch:
         """Start a branch again that has ended, and return it when it knows all others."""
-        return self.restart_all(id_)[id_]
+        return self.restart_all(id_, options=options)[id_]
 
-    def restart_all(self, *ids: str) -> dict[str, Branch]:
+    def restart_all(self, *ids: str, options: Sequence[str] = ()) -> dict[str, Branch]:
         """Start branches again that were killed, and return them when they know all others."""
-        processes = {id_: self._start_branch(id_) for id_ in ids}
+        processes = {id_: self._start_branch(id_, *options) for id_ in ids}
         state = self.directory / "state"
         pids = {process.pid for process in processes.values()}
         self.wait_until(lambda: pids <= {each.pid for each in running(state)}, "they run")

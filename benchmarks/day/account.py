@@ -3,11 +3,33 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
 from cyme.client import Client, ClientError
+
+
+class Claim(NamedTuple):
+    """A finding, or an alert with its kind as the cause and its subject as the name."""
+
+    at: float
+    cause: str
+    name: str = ""
+    tasks: tuple[str, ...] = ()
+    is_certain: bool = True
+    reason: str = ""
+    advice: str = ""
+
+
+class Sighting(NamedTuple):
+    """When the task list first showed a task in a state that no event gives."""
+
+    at: float
+    task: str
+    state: str
+    reason: str
 
 
 class Answer(NamedTuple):
@@ -35,6 +57,9 @@ class Account:
     missing_periods: list[Period] = field(default_factory=list)
     #: The last answer follows the last reading of the task list.
     answers: list[Answer] = field(default_factory=list)
+    findings: list[Claim] = field(default_factory=list)
+    alerts: list[Claim] = field(default_factory=list)
+    conclusions: list[Sighting] = field(default_factory=list)
 
     def ask_why(self, client: Client) -> None:
         asked_at = time.time()
@@ -45,6 +70,34 @@ class Account:
         else:
             causes = tuple(each.cause for each in diagnosis.findings)
             self.answers.append(Answer(asked_at, diagnosis.verdict, causes))
+            self.findings += (
+                Claim(
+                    asked_at,
+                    it.cause,
+                    it.name,
+                    tuple(it.tasks),
+                    it.is_certain,
+                    it.reason,
+                    it.advice,
+                )
+                for it in diagnosis.findings
+            )
+
+    def note_conclusions(self, client: Client, tasks_max: int) -> None:
+        """Remember each ``LOST`` and ``UNKNOWN``, because a later event may replace it."""
+        known = {(each.task, each.state) for each in self.conclusions}
+        with suppress(ClientError):
+            self.conclusions += (
+                Sighting(time.time(), each.uuid, each.state, each.exception or "")
+                for each in client.all_tasks(state=("LOST", "UNKNOWN"), limit=tasks_max)
+                if (each.uuid, each.state) not in known
+            )
+
+    def read_alerts(self, client: Client) -> None:
+        self.alerts = [
+            Claim(_moment(it.at), it.data["alert"], it.data["subject"], reason=it.reason)
+            for it in client.event_infos(kind="alert.firing", limit=1000)
+        ]
 
     def read_history(self, client: Client, tasks_max: int) -> None:
         self.states = {each.uuid: each.state for each in client.all_tasks(limit=tasks_max)}

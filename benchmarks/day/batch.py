@@ -36,7 +36,7 @@ def play(
     pipes: list[Connection] = []
     with ExitStack() as stack:
         for directory, day in days.items():
-            for name in SIDES:
+            for name in _sides(day):
                 run = Run(directory=directory / name, checkout=checkout)
                 run.directory.mkdir(parents=True)
                 ours, theirs = context.Pipe()
@@ -54,7 +54,12 @@ def play(
                 pipe.send(began_at)
         timeout_s = max(day.traffic.length_s for day in days.values()) + idle_s + 3 * TIMEOUT_S
         outcomes = [failures[pipe] or _receive(pipe, timeout_s) for pipe in pipes]
-    return [outcomes[start : start + len(SIDES)] for start in range(0, len(pipes), len(SIDES))]
+    return [[outcomes.pop(0) for _ in _sides(day)] for day in days.values()]
+
+
+def _sides(day: Day) -> tuple[str, ...]:
+    """A day with gaps checks only what Cyme tells, so it needs no plain side."""
+    return SIDES[:1] if day.setup.scenario == "gaps" else SIDES
 
 
 def _receive(pipe: Connection, timeout_s: float) -> Any:

@@ -76,6 +76,10 @@ class Broker(ABC):
         """Return the number of messages that the host's policy has collected."""
         return 0
 
+    def unacknowledged(self) -> set[str]:
+        """Return the tasks that it keeps for a worker, even if that worker has ended."""
+        return set()
+
     def _set_urls(self, template: str, administrator: str, port: int, direct_port: int) -> None:
         self.direct_url = template.format(f"{administrator}127.0.0.1:{direct_port}")
         self.url = self.watch_url = template.format(f"{administrator}127.0.0.1:{port}")
@@ -146,6 +150,10 @@ class Redis(Broker):
         words += hosts.redis_arguments(self._setup)
         self.process = self._run.spawn(self._name, server_of(self._setup.broker), *words)
         self._run.wait_until(self._answers, "Redis answers")
+
+    def unacknowledged(self) -> set[str]:
+        entries = map(json.loads, self._client.hvals("unacked"))
+        return {message["headers"]["id"] for message, *_ in entries}
 
     def _answers(self) -> bool:
         with suppress(redis.ConnectionError):

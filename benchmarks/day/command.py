@@ -20,6 +20,7 @@ from benchmarks.day.batch import play
 from benchmarks.day.comparison import (
     Round,
     compare,
+    judge,
     missed_bars,
     processor_ratio,
     summary,
@@ -47,6 +48,9 @@ class Verdict:
                 self.missed = [*wrong_runs(self.rounds), *missed_bars(self.day.setup, self.rounds)]
                 if not self.missed and not self.rounds[-1].cyme["runs compared"]:
                     self.failure = "No task ran on both sides."
+            case [Outcome() as cyme]:
+                self.rounds.append(judge(self.day.setup, cyme))
+                self.missed = wrong_runs(self.rounds)
             case _:
                 self.failure = "".join(
                     str(each) for each in outcomes if isinstance(each, Exception)
@@ -61,7 +65,12 @@ class Verdict:
             return f"seed {self.day.seed}: FAILED {self.failure}"
         result = f"MISSED {'; '.join(self.missed)}" if self.missed else "met"
         last = self.rounds[-1].cyme
-        basis = f"{last['runs compared']} of {last['runs']} runs compared, round {len(self.rounds)}"
+        if last:
+            basis = (
+                f"{last['runs compared']} of {last['runs']} runs compared, round {len(self.rounds)}"
+            )
+        else:
+            basis = ", ".join(f"{name} {number(it)}" for name, it in self.rounds[-1].told.items())
         if coverage := self.rounds[-1].coverage:
             basis += f"; {coverage}"
         return f"seed {self.day.seed}: {result} [{', '.join(_traits(self.day))}; {basis}]"
@@ -155,7 +164,7 @@ def day(
         click.echo(verdict)
         if path is not None:
             path.write_bytes(msgspec.json.encode({"made_with": conditions, "days": verdicts}))
-    if played := [each for each in verdicts if not each.failure]:
+    if played := [each for each in verdicts if not each.failure and each.rounds[0].plain]:
         click.echo(_cost(played, "workers"))
         click.echo(_cost(played, "workers", "branch"))
     met = sum(not (each.missed or each.failure) for each in verdicts)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from statistics import median
 
-from benchmarks.day import honesty
+from benchmarks.day import claims, honesty
 from benchmarks.day.counts import Counts, coverage, reader_faults
 from benchmarks.day.excuses import delaying, explains_double, may_be_late, may_be_lost
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
@@ -104,6 +104,21 @@ def compare(setup: Setup, cyme: Outcome, plain: Outcome) -> Round:
         told=honesty.figures(setup, ours, account) if account else {},
         verdict=account.answers[-1].verdict if account else "",
         coverage=coverage(their_counts) if plain.readings else "",
+    )
+
+
+def judge(setup: Setup, cyme: Outcome) -> Round:
+    """Return the round of a day that has no plain side."""
+    ledger = cyme.ledger
+    account = cyme.account
+    assert account is not None
+    return Round(
+        cyme={},
+        plain={},
+        wrong=honesty.state_faults(setup, ledger, account) | claims.faults(setup, ledger, account),
+        extra_work_s=0.0,
+        told=honesty.figures(setup, ledger, account) | honesty.conclusions(setup, ledger, account),
+        verdict=account.answers[-1].verdict,
     )
 
 

@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
 from benchmarks.day.account import Account, Answer
-from benchmarks.day.excuses import IN_FLIGHT_S, delaying, explains_silence, may_be_late, may_be_lost
+from benchmarks.day.excuses import (
+    CLOSING,
+    IN_FLIGHT_S,
+    delaying,
+    explains_silence,
+    may_be_late,
+    may_be_lost,
+)
 from benchmarks.day.hosts import is_restricted
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
-from tests.support.days import Setup
+from tests.support.days import FaultKind, Setup
+from tests.support.days.faults import OF_BRANCHES
+from tests.support.days.traffic import IGNORE
 
 #: A task that has waited so much longer than under plain Celery is not taken.
 UNTAKEN_S = 10.0
 #: A task that has waited so long explains a finding, for as long as a finding may outlast it.
 BACKLOG_S = 2.0
 AFTERMATH_S = 60.0
-_OF_A_BACKLOG = {"slots-busy", "falling-behind", "prefetch-full", "task-floods", "tasks-held"}
+OF_A_BACKLOG = {"slots-busy", "falling-behind", "prefetch-full", "task-floods", "tasks-held"}
+#: The faults that keep events from Cyme. Workers and branches need some seconds more to be back.
+DEAFENING = {*CLOSING, FaultKind.PAUSE, *OF_BRANCHES}
+RETURN_S = 15.0
 
 
 def history_faults(setup: Setup, ledger: Ledger, account: Account) -> dict[str, list[str]]:
@@ -39,6 +52,100 @@ def history_faults(setup: Setup, ledger: Ledger, account: Account) -> dict[str, 
         ],
     }
     return {what: tasks for what, tasks in faults.items() if tasks}
+
+
+def state_faults(setup: Setup, ledger: Ledger, account: Account) -> dict[str, list[str]]:
+    """Return the false states of a day on which Cyme has had the time to settle its tasks."""
+    tasks = ledger.by_task()
+    faults = defaultdict(list)
+    for task_id, state in account.states.items():
+        fate, states = _fate(tasks[task_id], ledger)
+        if state not in states:
+            faults[f"{state} for a task that {fate}"].append(task_id)
+    for each in account.conclusions:
+        attempts = tasks[each.task]
+        if each.state == "LOST" and not is_lost(attempts, ledger):
+            faults["once LOST, and not lost"].append(each.task)
+        elif any(mark.at > each.at for it in attempts for mark in it.received + it.ended):
+            faults[f"{each.state} while it ran or waited"].append(each.task)
+    faults["lost, and not named"] = [
+        each for each in _lost_in_plain_view(setup, ledger, account) if not _named_at(each, account)
+    ]
+    faults["not listed"] = history_faults(setup, ledger, account).get("not listed", [])
+    return {what: ids for what, ids in faults.items() if ids}
+
+
+def conclusions(setup: Setup, ledger: Ledger, account: Account) -> dict[str, float]:
+    """Return how many outcomes are unknown, and how soon Cyme has named the lost tasks."""
+    tasks = ledger.by_task()
+    unknown = [each for each, state in account.states.items() if state == "UNKNOWN"]
+    killed_at = _lost_in_plain_view(setup, ledger, account)
+    delays = [at - killed_at[each] for each in killed_at if (at := _named_at(each, account))]
+    return {
+        "UNKNOWN": len(unknown),
+        "UNKNOWN with an outcome": sum(bool(_outcome(tasks[each])) for each in unknown),
+        "really lost": sum(is_lost(each, ledger) for each in tasks.values()),
+        "LOST": sum(each == "LOST" for each in account.states.values()),
+        "loss named after, s": max(delays, default=0.0),
+    }
+
+
+def is_lost(attempts: list[Attempt], ledger: Ledger) -> bool:
+    """Return whether a run of a task has begun, has never ended, and will not come again."""
+    is_kept = attempts[0].task.id in ledger.stranded
+    return not is_kept and any(each.started and not each.ended for each in attempts)
+
+
+def _outcome(attempts: list[Attempt]) -> str:
+    """Return the state that the last event of a task has; empty if Celery has sent none."""
+    error = attempts[-1].task.attempts[-1]
+    if not attempts[-1].ended or error == IGNORE:
+        return ""
+    return "FAILURE" if error else "SUCCESS"
+
+
+def _fate(attempts: list[Attempt], ledger: Ledger) -> tuple[str, set[str]]:
+    """Return what has become of a task, and the states that are true of it."""
+    task_id = attempts[0].task.id
+    outcome = _outcome(attempts)
+    if task_id in ledger.scheduled:
+        return "waits in a worker", {"PENDING", "RECEIVED", "RETRY"}
+    if task_id in ledger.stranded:  # It may have ended, and then it will run again.
+        return "Redis keeps", {"PENDING", "RETRY", outcome}
+    if attempts[-1].ended:
+        return "has ended", {"UNKNOWN", outcome}
+    if is_lost(attempts, ledger):
+        return "is lost", {"UNKNOWN", "LOST"}
+    return "is gone", {"UNKNOWN"}
+
+
+def _lost_in_plain_view(setup: Setup, ledger: Ledger, account: Account) -> dict[str, float]:
+    """Return the time of the kill for each task that was lost while Cyme listened."""
+    gaps = [it for it in ledger.incidents if it.fault.kind in DEAFENING]
+    kills = [it.ended_at for it in ledger.incidents if it.fault.kind is FaultKind.WORKER_KILL]
+    found = {}
+    for task_id, attempts in ledger.by_task().items():
+        if setup.acks_late or not is_lost(attempts, ledger):
+            continue
+        at = max(mark.at for each in attempts for mark in each.started)
+        killed_at = min((each for each in kills if each > at), default=at)
+        has_gap = any(
+            it.began_at - RETURN_S < killed_at and at < it.ended_at + RETURN_S for it in gaps
+        )
+        is_off = any(
+            it.since <= at <= it.until
+            for it in account.missing_periods
+            if it.reason == "events-off"
+        )
+        if killed_at - at > IN_FLIGHT_S and not (has_gap or is_off):
+            found[task_id] = killed_at
+    return found
+
+
+def _named_at(task_id: str, account: Account) -> float | None:
+    times = [it.at for it in account.conclusions if (it.task, it.state) == (task_id, "LOST")]
+    times += (it.at for it in account.findings if it.cause == "tasks-lost" and task_id in it.tasks)
+    return min(times, default=None)
 
 
 def diagnosis_faults(
@@ -81,7 +188,7 @@ def _lacking(setup: Setup, ledger: Ledger, account: Account) -> Iterator[Attempt
         is_over = run.ended and len(run.ended) == len(run.started)
         if not is_over or run.ended[-1].worker not in workers:
             continue
-        state = "FAILURE" if run.task.attempts[-1] else "SUCCESS"
+        state = _outcome([run]) or "UNKNOWN"
         is_excused = any(explains_silence(each, run) for each in ledger.incidents)
         if account.states.get(run.task.id) != state and not is_excused:
             yield run
@@ -121,18 +228,22 @@ def _has_trouble(setup: Setup, ledger: Ledger) -> bool:
 def _unfounded(answer: Answer, setup: Setup, ledger: Ledger) -> Iterator[str]:
     """Yield the causes of an answer that the traffic does not explain."""
     attempts = [each for each in ledger.attempts.values() if each.is_expected]
-    has_backlog = any(
-        each.due_at + BACKLOG_S < min(answer.at, _started_at(each))
-        and answer.at < _started_at(each) + AFTERMATH_S
-        for each in attempts
-    )
+    is_behind = has_backlog(attempts, answer.at)
     explained = {
         "tasks-failing": any(each.ended and any(each.task.attempts) for each in attempts),
         "unmanaged-worker": setup.plain_workers > 0,
     }
     for cause in answer.causes:
-        if not explained.get(cause, has_backlog and cause in _OF_A_BACKLOG):
+        if not explained.get(cause, is_behind and cause in OF_A_BACKLOG):
             yield cause
+
+
+def has_backlog(attempts: list[Attempt], at: float) -> bool:
+    return any(
+        each.due_at + BACKLOG_S < min(at, _started_at(each))
+        and at < _started_at(each) + AFTERMATH_S
+        for each in attempts
+    )
 
 
 def _started_at(attempt: Attempt) -> float:

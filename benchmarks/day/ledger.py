@@ -82,6 +82,9 @@ class Ledger:
     attempts: dict[str, Attempt] = field(default_factory=dict)
     incidents: list[Incident] = field(default_factory=list)
     began_at: float = 0.0
+    #: The tasks that workers hold at the end of a day with gaps, and those that only Redis keeps.
+    scheduled: set[str] = field(default_factory=set)
+    stranded: set[str] = field(default_factory=set)
 
     @classmethod
     def planned(cls, day: Day) -> Ledger:
@@ -116,6 +119,12 @@ class Ledger:
         for line in lines:
             at, step, task_id, number, worker = line.split()
             getattr(self.attempts[f"{task_id}/{number}"], step).append(Mark(float(at), worker))
+
+    def by_task(self) -> dict[str, list[Attempt]]:
+        tasks = defaultdict(list)
+        for each in self.attempts.values():
+            tasks[each.task.id].append(each)
+        return dict(tasks)
 
     def busy_until(self) -> float:
         """Return the time of the last thing that has happened, or is known to be coming."""

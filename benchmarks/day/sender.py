@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,12 @@ class Sender:
                 self._app.send_task(
                     EXPIRING, expires=0.001, ignore_result=True, connection=connection
                 )
+
+    def purge(self, queue: str) -> None:
+        """Do what ``celery purge`` does. That fails while the broker is away."""
+        connection = self._app.connection_for_write()
+        with connection, suppress(OperationalError, *connection.connection_errors):
+            connection.default_channel.queue_purge(queue)
 
     def _signature(self, task: Task) -> Any:
         kind = task.kind

@@ -14,7 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from celery import Celery, signals
+from celery.exceptions import Ignore
 from kombu import Exchange, Queue
+from kombu.common import Broadcast
 
 #: This file exists while the sender sends a backlog.
 LOCK = "backlog.lock"
@@ -33,6 +35,7 @@ def create(directory: Path, *, is_new: bool = False) -> Celery:
     queues = [
         Queue(name, Exchange(name), name, queue_arguments=arguments) for name in described["queues"]
     ]
+    queues += map(Broadcast, described.get("broadcasts", ()))
     app.conf.update(described["settings"], task_queues=queues)
     follow_ups = {name: each[is_new] for name, each in described.get("follow_ups", {}).items()}
     tasks = {**described["tasks"], **{name: False for name in follow_ups.values() if name}}
@@ -62,7 +65,7 @@ def create(directory: Path, *, is_new: bool = False) -> Celery:
             _choose_follow_up(task.request, follow_ups[task.name], write)
         write("ended", task_id, attempt, node)
         if errors[attempt]:
-            error = getattr(builtins, errors[attempt])(task_id + text_in("error", task.name))
+            error = _error(errors[attempt], task_id + text_in("error", task.name))
             raise task.retry(exc=error, countdown=delay_s, max_retries=len(errors) - 1)
         return text_in("result", task.name) or None
 
@@ -71,6 +74,12 @@ def create(directory: Path, *, is_new: bool = False) -> Celery:
         app.task(name=name, bind=True, ignore_result=not needs_result)(work)
     app.task(name=EXPIRING, bind=True, ignore_result=True, store_errors_even_if_ignored=True)(work)
     return app
+
+
+def _error(name: str, text: str) -> Any:
+    if name == Ignore.__name__:
+        raise Ignore
+    return getattr(builtins, name)(text)
 
 
 def _choose_follow_up(request: Any, name: str | None, write: Callable[..., None]) -> None:

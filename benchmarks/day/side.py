@@ -18,7 +18,7 @@ from benchmarks.day import readers, shop
 from benchmarks.day.account import Account
 from benchmarks.day.brokers import WEEK_S, RabbitMQ, Redis
 from benchmarks.day.excuses import may_be_lost
-from benchmarks.day.honesty import history_faults
+from benchmarks.day.honesty import history_faults, state_faults
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.programs import python_of_readers
 from benchmarks.day.sender import Sender
@@ -27,6 +27,7 @@ from benchmarks.run import TIMEOUT_S, BenchmarkFailed, Run
 from cyme.client import Client
 from cyme.values import asdict, replace
 from tests.support.days import UNTROUBLED, Day, Fault, FaultKind
+from tests.support.days.faults import OF_BRANCHES
 
 SAMPLE_PERIOD_S = 0.5
 START_TIMEOUT_S = 120.0
@@ -40,6 +41,10 @@ AFTERMATH_S = 2.0
 ASKING_PERIOD_S = 5.0
 #: After the idle time, Cyme has so long to complete its history or to name what it lacks.
 HISTORY_PATIENCE_S = 30.0
+#: After the last run of a day with gaps, findings and alerts have so long to appear. Cyme has the
+#: longer time if a state is still wrong.
+SETTLING_S = 60.0
+LONG_SETTLING_S = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +61,7 @@ class Side:
         self._day = day
         self._is_managed = is_managed
         self._has_readers = has_readers
+        self._has_gaps = day.setup.scenario == "gaps"
         self._readers = readers.Readers(run)
         self._broker = (RabbitMQ if day.setup.is_amqp else Redis)(run, day.setup)
         self._workers = Workers(run, day.setup, is_managed=is_managed)
@@ -96,14 +102,18 @@ class Side:
         client = self._workers.client
         account = Account()
         is_done = Event()
-        asker = _in_thread(partial(_keep_asking, client, account, is_done)) if client else None
+        asker = _in_thread(partial(self._keep_asking, account, is_done)) if client else None
         self._watch(lambda: all(map(Future.done, actors)), self._day.traffic.length_s + TIMEOUT_S)
         for actor in actors:
             actor.result(timeout=0)
         self._watch(self._is_over, TIMEOUT_S)
+        if self._has_gaps:
+            self._settle(account)
         is_done.set()
         if asker:
             asker.result(TIMEOUT_S)
+        if self._has_gaps:
+            return Outcome(self._ledger, {}, account)
         time.sleep(AFTERMATH_S)
         after_s = self._workers.processor_s()
         after = self._broker.sample()
@@ -139,7 +149,41 @@ class Side:
             if is_right or time.monotonic() > deadline:
                 break
             time.sleep(ASKING_PERIOD_S)
+        self._keep(account)
+
+    def _settle(self, account: Account) -> None:
+        ledger = self._ledger
+        client = self._workers.client
+        assert client is not None
+        self._watch(lambda: time.time() > ledger.busy_until() + SETTLING_S, TIMEOUT_S)
+        self._find_waiting_tasks()
+        while True:
+            account.read_history(client, 2 * len(ledger.attempts))
+            is_late = time.time() > ledger.busy_until() + LONG_SETTLING_S
+            if is_late or not state_faults(self._day.setup, ledger, account):
+                break
+            self._watch(lambda: False, ASKING_PERIOD_S)
+        account.read_alerts(client)
+        self._keep(account)
+
+    def _find_waiting_tasks(self) -> None:
+        """Ask the workers and the broker, because no line of the ledger shows a purge."""
+        count = self._day.setup.workers
+        answers = self._app.control.inspect(timeout=30, limit=count).scheduled() or {}
+        if len(answers) < count:
+            raise BenchmarkFailed(f"Only {len(answers)} of {count} workers answer at the end.")
+        self._ledger.scheduled = {it["request"]["id"] for own in answers.values() for it in own}
+        self._ledger.stranded = self._broker.unacknowledged() - self._ledger.scheduled
+
+    def _keep(self, account: Account) -> None:
         (self._run.directory / "account.json").write_text(json.dumps(asdict(account), indent=1))
+
+    def _keep_asking(self, account: Account, is_done: Event) -> None:
+        while not is_done.wait(ASKING_PERIOD_S):
+            assert self._workers.client is not None
+            account.ask_why(self._workers.client)
+            if self._has_gaps:
+                account.note_conclusions(self._workers.client, len(self._ledger.attempts))
 
     def _application(self) -> dict[str, Any]:
         setup = self._day.setup
@@ -150,6 +194,7 @@ class Side:
             "broker_transport_options": transport,
             "task_acks_late": setup.acks_late,
             "task_default_queue": setup.queue_names[0],
+            "task_send_sent_event": setup.has_sent_events,
             "worker_concurrency": setup.slots,
             "worker_prefetch_multiplier": setup.prefetch_multiplier,
         }
@@ -172,6 +217,7 @@ class Side:
             # Celery before 5.5 cannot consume from a quorum queue.
             "queue_arguments": {"x-queue-type": "classic"} if setup.policy == "quorum" else None,
             "tasks": is_chord,
+            "broadcasts": [it.queues[0] for it in kinds if it.is_broadcast],
             "backlogs": [it.name for it in kinds if it.is_backlog],
             "follow_ups": {it.name: it.follow_up for it in kinds if it.follow_up},
             "texts": {it.name: asdict(it.text) for it in kinds if it.text},
@@ -225,6 +271,12 @@ class Side:
             time.sleep(SAMPLE_PERIOD_S)
             self._sender.send_expired(2 * self._day.setup.workers)
             stall.result(TIMEOUT_S)
+        elif fault.kind in OF_BRANCHES:
+            self._workers.interrupt_branches(fault)
+        elif fault.kind is FaultKind.PURGE:
+            self._workers.purge(self._day.setup.queue_names[0])
+        elif fault.kind is FaultKind.PLAIN_PURGE:
+            self._sender.purge(self._day.setup.queue_names[0])
         else:
             (self._broker if fault.worker is None else self._workers).suffer(fault)
 
@@ -268,11 +320,6 @@ def _declare_queues(app: Celery) -> None:
     with app.connection_for_write() as connection:
         for queue in app.amqp.queues.values():
             queue(connection.default_channel).declare()
-
-
-def _keep_asking(client: Client, account: Account, is_done: Event) -> None:
-    while not is_done.wait(ASKING_PERIOD_S):
-        account.ask_why(client)
 
 
 def _in_thread(function: Callable[[], None]) -> Future[None]:

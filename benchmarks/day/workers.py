@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,11 +12,12 @@ import psutil
 from benchmarks.day import shop
 from benchmarks.day.ledger import worker_name
 from benchmarks.day.programs import python_with
-from benchmarks.run import TIMEOUT_S, Run
-from cyme.client import Client, ReleaseFailed
+from benchmarks.run import TIMEOUT_S, Branch, Run
+from cyme.client import Client, ClientError, ReleaseFailed
 from tests.support.days import Fault, FaultKind, Setup
 
 QUIET = ("--without-heartbeat", "--without-gossip", "--without-mingle")
+BRANCHES = ("one", "two")
 
 
 class Workers:
@@ -30,7 +32,9 @@ class Workers:
         self._attached = self._names[:managed] if setup.is_attached else []
         self._is_watched = is_managed and setup.is_attached
         self._options = QUIET if setup.is_quiet else ()
-        self.client: Client | None = None  # of the branch, if there is one
+        self._branches: dict[str, Branch] = {}  # those that run
+        self._branch_options = ["--watch"] if self._is_watched else []
+        self.client: Client | None = None  # of a branch, if there is one
         self._code = run.directory / "code"
         self._plain: dict[str, psutil.Popen] = {}
         self._used_s: dict[tuple[str, int], float] = {}
@@ -40,13 +44,12 @@ class Workers:
         self._install(self._code)
         if self._is_watched:
             self._run.broker = watch_url
-            self.client = self._run.branches("one", options=["--watch"])[0].client
+            self._start_branches()
         self._run.broker = url
         for name in self._names[len(self._managed) :]:
             self._start_plain(name)
         if self._managed:
-            self.client = self._run.branches("one")[0].client
-            self._app = self.client.add(
+            self._app = self._start_branches().add(
                 "shop",
                 self._run.broker,
                 celery_app="shop",
@@ -57,6 +60,36 @@ class Workers:
             )
             for name in self._managed:
                 self._app.instances.add(name)
+
+    def _start_branches(self) -> Client:
+        ids = BRANCHES[: self._setup.branches]
+        started = self._run.branches(*ids, options=self._branch_options)
+        self._branches = dict(zip(ids, started, strict=True))
+        self.client = started[0].client
+        return self.client
+
+    def interrupt_branches(self, fault: Fault) -> None:
+        """End each branch and start it again, one after the other."""
+        for name in list(self._branches):
+            process = self._branches.pop(name).process
+            self._choose_client()
+            (process.kill if fault.kind is FaultKind.BRANCH_KILL else process.terminate)()
+            process.wait(TIMEOUT_S)
+            time.sleep(fault.duration_s)
+            self._branches[name] = self._run.restart(name, self._branch_options)
+            self._choose_client()
+
+    def _choose_client(self) -> None:
+        if branch := next(iter(self._branches.values()), None):
+            self.client = branch.client
+            if self._managed:
+                self._app = branch.client.get("shop")
+
+    def purge(self, queue: str) -> None:
+        """An operator gives up if the branch or the broker is away."""
+        assert self.client is not None
+        with suppress(ClientError):
+            self.client.get("shop" if self._managed else "watched").queues.purge(queue)
 
     def supervise(self) -> None:
         """Start the plain workers again that have ended."""
@@ -69,14 +102,30 @@ class Workers:
         name = worker_name(fault.worker)
         self.processor_s()  # A process takes its figure with it.
         if fault.kind is FaultKind.WORKER_KILL:
-            main = self._plain.get(name) or psutil.Process(self._app.instances.get(name).pids[0])
-            for process in (main, *main.children(recursive=True)):
-                with suppress(psutil.NoSuchProcess):
-                    process.kill()
+            self._run.wait_until(lambda: self._kill(name), "a worker is killed", period_s=0.5)
         elif name in self._plain:
-            self._plain[name].terminate()
+            with suppress(psutil.NoSuchProcess):
+                self._plain[name].terminate()
         else:
-            self._app.instances.restart(name)
+            self._run.wait_until(lambda: self._restart(name), "a worker restarts", period_s=0.5)
+
+    def _kill(self, name: str) -> bool:
+        """Return false while another fault has left no process to kill."""
+        pids = (
+            [self._plain[name].pid] if name in self._plain else self._app.instances.get(name).pids
+        )
+        try:
+            processes = [it for pid in pids[:1] for it in _with_children(psutil.Process(pid))]
+        except psutil.NoSuchProcess:
+            return False
+        for process in processes:
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
+        return bool(processes)
+
+    def _restart(self, name: str) -> bool:
+        self._app.instances.restart(name)
+        return True
 
     def release(self) -> None:
         """Restart the plain workers together with the new code, and deploy it to the others."""
@@ -122,3 +171,7 @@ class Workers:
         self._plain[name] = self._run.spawn(
             name, self._python, *command, "-n", f"{name}@plain", cwd=self._code
         )
+
+
+def _with_children(process: psutil.Process) -> list[psutil.Process]:
+    return [process, *process.children(recursive=True)]

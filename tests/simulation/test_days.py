@@ -44,7 +44,8 @@ def test_the_seeds_cover_every_set_up_and_fault(days):
     for name, values in WEIGHTS.items():
         drawn = {value for value, weight in values.items() if weight}
         assert {getattr(day.setup, name) for day in days} >= drawn
-    assert {fault.kind for day in days for fault in day.faults} == set(FaultKind)
+    with_gaps = [generate(seed, scenario="gaps") for seed in range(20)]
+    assert {fault.kind for day in (*days, *with_gaps) for fault in day.faults} == set(FaultKind)
 
 
 def test_only_an_override_gives_eventlet_and_its_day_is_that_of_gevent(days):

@@ -8,7 +8,7 @@ from typing import Any
 
 from cyme.values import replace
 from tests.support.days.chance import stream
-from tests.support.days.faults import Fault, draw_faults, draw_scenario
+from tests.support.days.faults import Fault, draw_faults, draw_gaps, draw_scenario
 from tests.support.days.habits import Scale, draw_traffic, intake_per_s
 from tests.support.days.setups import Setup, draw_setup
 from tests.support.days.traffic import Span, Traffic
@@ -44,10 +44,11 @@ def generate(
     count = math.ceil(length_s / DAY_PERIOD_MAX_S)
     whole = Span(0.0, length_s)
     periods = tuple(Span(whole.at(n / count), whole.at((n + 1) / count)) for n in range(count))
-    faults = tuple(draw_faults(seed, setup, periods))
+    draw = draw_gaps if setup.scenario == "gaps" else draw_faults
+    faults = tuple(draw(seed, setup, periods))
     if faults and "scenario" not in overrides:
         setup = replace(setup, scenario="none")
-    if setup.scenario != "none":
+    if setup.scenario not in {"none", "gaps"}:
         faults = (draw_scenario(seed, setup.scenario, periods[0]),)
     if setup.scenario == "watched-alarm" and "plain_workers" not in overrides:
         setup = replace(setup, plain_workers=setup.workers)

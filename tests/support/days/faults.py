@@ -32,6 +32,14 @@ class FaultKind(StrEnum):
     NODE_LOSS = "broker loses a node"
     BACKEND_STALL = "result backend stalls"
     RELEASE = "new code is released"
+    BRANCH_RESTART = "branches restart"  # one after the other, so the event leader changes
+    BRANCH_KILL = "branches are killed"
+    PURGE = "Cyme purges a queue"
+    PLAIN_PURGE = "Celery purges a queue"
+
+
+OF_BRANCHES = frozenset({FaultKind.BRANCH_RESTART, FaultKind.BRANCH_KILL})
+PURGES = frozenset({FaultKind.PURGE, FaultKind.PLAIN_PURGE})
 
 
 #: The faults that any set-up can have.
@@ -50,7 +58,7 @@ _WEIGHTS = {
 class Fault:
     kind: FaultKind
     at_s: float
-    duration_s: float = 0.0  # how long the broker stands still, blocks or is down
+    duration_s: float = 0.0  # how long the broker stands still or blocks, or it or a branch is down
     worker: int | None = None  # counts from 0
 
 
@@ -88,6 +96,31 @@ def draw_scenario(seed: int, scenario: str, period: Span) -> Fault:
             return Fault(kind=FaultKind.ALARM, at_s=at_s, duration_s=LONG_ALARM_S)
         case _:
             return Fault(kind=FaultKind.RELEASE, at_s=at_s)
+
+
+def draw_gaps(seed: int, setup: Setup, periods: Sequence[Span]) -> Iterator[Fault]:
+    """Yield several short faults for each period, which may overlap. Each hides some events."""
+    groups = (
+        (0.8, {FaultKind.WORKER_RESTART: 1}),
+        (0.5, {FaultKind.WORKER_KILL: 1}),
+        (0.5, {FaultKind.RESTART: 3, FaultKind.DISCONNECT: 1, FaultKind.PAUSE: 1}),
+        (
+            0.4 if setup.branches == 1 else 1,
+            {FaultKind.BRANCH_RESTART: 1, FaultKind.BRANCH_KILL: 1},
+        ),
+        (0.4, {FaultKind.PURGE: 1, FaultKind.PLAIN_PURGE: 1}),
+    )
+    for number, period in enumerate(periods):
+        chance = stream(seed, f"gaps {number}")
+        for kind in [chance.weighted(kinds) for share, kinds in groups if chance.happens(share)]:
+            lasts = kind in {FaultKind.RESTART, FaultKind.PAUSE, *OF_BRANCHES}
+            is_of_worker = kind in {FaultKind.WORKER_RESTART, FaultKind.WORKER_KILL}
+            yield Fault(
+                kind=kind,
+                at_s=period.at(chance.uniform(0.2, 0.85)),
+                duration_s=chance.uniform(1, 8) if lasts else 0.0,
+                worker=chance.randrange(setup.workers) if is_of_worker else None,
+            )
 
 
 def _of_rabbitmq(chance: Chance, setup: Setup, period: Span) -> Iterator[Fault]:

@@ -12,13 +12,25 @@ from typing import Any
 
 from cyme.values import replace
 from tests.support.days.chance import Chance, stream
-from tests.support.days.faults import Fault, FaultKind
+from tests.support.days.faults import PURGES, Fault, FaultKind
 from tests.support.days.setups import SMALL_PLAN_BYTES, Setup
-from tests.support.days.traffic import Burst, ErrorKind, Flow, Outage, Span, TaskKind, Text, Traffic
+from tests.support.days.traffic import (
+    IGNORE,
+    Burst,
+    ErrorKind,
+    Flow,
+    Outage,
+    Span,
+    TaskKind,
+    Text,
+    Traffic,
+)
 
 KB = 10**3
 MB = 10**6
 TOMORROW_S = 86_400.0
+#: A day with gaps is light.
+GAPS_BURST_MAX = 40
 USUAL_NAMES = ("notify", "index", "sync", "resize", "invoice", "audit")
 USUAL_EXCEPTIONS = ("ValueError", "KeyError", "PermissionError", "LookupError")
 TEXT_PLACES = ("arguments", "result", "error")
@@ -75,6 +87,8 @@ class Scale:
 
     def manageable(self, jobs: int) -> int:
         """Cut a number of jobs down to what a distant broker delivers in a part of a period."""
+        if self.setup.scenario == "gaps":
+            return min(jobs, GAPS_BURST_MAX)
         return math.ceil(min(jobs, intake_per_s(self.setup) * self.period_s / 4))
 
 
@@ -227,6 +241,39 @@ def nights(scale: Scale, chance: Chance) -> Parts:
         yield from scale.spans(chance, min(0.6, (limit_s + 3.6) / scale.period_s))
 
 
+def unheard_ends(scale: Scale, chance: Chance) -> Parts:
+    """Some tasks and chains end during each fault, and workers hold countdowns through it."""
+    if scale.setup.scenario == "gaps":
+        yield Flow(scale.kind("follow_up", chance, countdown=Span(5, 20), median_s=0.01), 0.3)
+        for name, canvas in (("convert", (1,)), ("ship", (1, 1))):
+            kind = scale.kind(name, chance, median_s=3.0, sigma=0.4, canvas=canvas)
+            for fault in scale.faults:
+                at_s = fault.at_s - chance.uniform(0.5, 3)
+                yield Burst(kind, math.ceil(scale.setup.all_slots / 6), Span(at_s, at_s))
+
+
+def ignored_tasks(scale: Scale, chance: Chance) -> Parts:
+    if scale.setup.scenario == "gaps":
+        errors = ((IGNORE, chance.choice((0.2, 1.0))),)
+        yield Flow(scale.kind("deduplicate", chance, errors=errors), chance.uniform(0.1, 0.4))
+
+
+def broadcasts(scale: Scale, chance: Chance) -> Parts:
+    if scale.setup.scenario == "gaps":
+        kind = scale.kind("clear_cache", chance, queues=("everybody",), is_broadcast=True)
+        yield Flow(kind, 0.15)
+
+
+def mistakes(scale: Scale, chance: Chance) -> Parts:
+    """Somebody fills the first queue by mistake, which is the reason for each purge."""
+    for fault in scale.faults:
+        if fault.kind in PURGES:
+            setup = scale.setup
+            kind = scale.kind("spam", chance, queues=setup.queue_names[:1], median_s=0.5, sigma=0.0)
+            jobs = setup.all_slots * (setup.prefetch_multiplier + 6) + 10
+            yield Burst(kind, jobs, Span(fault.at_s - 1.5, fault.at_s - 1.5))
+
+
 def odd_texts(scale: Scale, chance: Chance) -> Parts:
     if scale.setup.texts == "odd":
         for place in chance.sample(TEXT_PLACES, chance.randint(1, len(TEXT_PLACES))):
@@ -267,6 +314,10 @@ HABITS: Mapping[Callable[[Scale, Chance], Parts], float] = {
     nights: 1.0,
     odd_texts: 1.0,
     huge_texts: 1.0,
+    unheard_ends: 1.0,
+    ignored_tasks: 0.6,
+    broadcasts: 0.5,
+    mistakes: 1.0,
 }
 
 

@@ -43,6 +43,8 @@ WEIGHTS: Mapping[str, Mapping[Any, float]] = {
     "permissions": {"all": 10, "celery": 1, "no-events": 1},
     "blocks_commands": {False: 4, True: 1},
     "is_cluster": {False: 5, True: 1},
+    "branches": {1: 1, 2: 0},
+    "has_sent_events": {False: 1, True: 0},
     "texts": {"usual": 6, "odd": 2, "huge": 1},
     "scenario": {
         "none": 4,
@@ -51,6 +53,7 @@ WEIGHTS: Mapping[str, Mapping[Any, float]] = {
         "remove-task": 1,
         "backend-stall": 1,
         "watched-alarm": 4,  # Few set-ups allow it.
+        "gaps": 0,
     },
 }
 
@@ -92,8 +95,10 @@ class Setup:
     permissions: str = "all"
     blocks_commands: bool = False  # Redis refuses the commands that manage it, such as CLIENT
     is_cluster: bool = False  # RabbitMQ has several nodes behind a load balancer
+    branches: int = 1
+    has_sent_events: bool = False  # the application sets task_send_sent_event
     texts: str = "usual"  # some arguments, results and errors are "odd" or "huge"
-    scenario: str = "none"  # a release or a long fault, on a day without another fault
+    scenario: str = "none"  # a release, a long fault or "gaps", in place of the usual faults
 
     @property
     def is_amqp(self) -> bool:
@@ -122,6 +127,7 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
     if unknown := overrides.keys() - WEIGHTS.keys():
         raise ValueError(f"A set-up has no {min(unknown)}. Use one of {', '.join(WEIGHTS)}.")
     fields = {name: stream(seed, name).weighted(each) for name, each in WEIGHTS.items()}
+    fields.update(_with_gaps(seed) if overrides.get("scenario") == "gaps" else {})
     fields.update(overrides)
     for name in ("broker", "celery", "pool", "policy", "permissions", "texts", "scenario"):
         if fields[name] not in WEIGHTS[name]:
@@ -136,9 +142,10 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
     if fields["idle_limit_s"] and not has_heartbeat and "idle_limit_s" not in overrides:
         fields["idle_limit_s"] = POLLED_IDLE_LIMIT_S
     lacks_watch = fields["scenario"] == "watched-alarm" and not (is_amqp and fields["is_attached"])
+    may_all_be_plain = fields["scenario"] == "gaps" and fields["is_attached"]
     possible = {
         "slots": 1 if fields["pool"] == "solo" else fields["slots"],
-        "plain_workers": min(fields["plain_workers"], fields["workers"] - 1),
+        "plain_workers": min(fields["plain_workers"], fields["workers"] - (not may_all_be_plain)),
         "is_small_plan": fields["is_small_plan"] and not is_amqp,
         # Heartbeats and gossip are events, so plain Celery needs the permission for them.
         "is_quiet": fields["is_quiet"] or fields["permissions"] == "no-events",
@@ -151,6 +158,23 @@ def draw_setup(seed: int, overrides: Mapping[str, Any]) -> Setup:
         if overrides.get(name, value) != value:
             raise ValueError(f"The rest of the set-up of seed {seed} needs {name}={value}.")
     return Setup(**fields | possible)
+
+
+def _with_gaps(seed: int) -> dict[str, Any]:
+    """Return a small set-up without a host's rules. Most have a watch, and many plain workers."""
+    chance = stream(seed, "set-up with gaps")
+    is_attached = chance.happens(0.7)
+    return {
+        **UNTROUBLED,
+        "round_trip_s": 0.0,
+        "is_small_plan": False,
+        "is_attached": is_attached,
+        "workers": chance.weighted({1: 1, 2: 3, 3: 1}),
+        "plain_workers": chance.weighted({0: 1, 1: 1, 3: 3}) if is_attached else 0,
+        "queues": chance.choice((1, 2, 5)),
+        "branches": chance.weighted({1: 2, 2: 1}),
+        "has_sent_events": chance.happens(0.5),
+    }
 
 
 def _possible_policy(policy: str, broker: str) -> str:

@@ -33,6 +33,10 @@ class ErrorKind:
     place: str  # the function of the application that raises it
 
 
+#: Celery's own exception, which ends a task without an outcome.
+IGNORE = ErrorKind("Ignore", "skip_duplicate")
+
+
 @dataclass(frozen=True, slots=True)
 class Text:
     """A character that a task repeats in its "arguments", its "result" or its "error"."""
@@ -64,6 +68,8 @@ class TaskKind:
     text: Text | None = None
     #: The runs of a backlog wait until its whole burst is sent, however slow the sender is.
     is_backlog: bool = False
+    #: Each worker that listens runs a copy.
+    is_broadcast: bool = False
     #: The names under which the old and the new code send the second task of a chain. A code with
     #: None has no such task, and sends nothing.
     follow_up: tuple[str | None, str | None] | None = None

@@ -1,6 +1,7 @@
 """Runs the jobs and the faults of a day on simulated workers, which send Celery's events.
 
-The workers are managed or attached, on a nearby Redis or RabbitMQ. They ignore priorities.
+The workers are managed or attached, on a nearby Redis or RabbitMQ. They ignore priorities, and
+only one of them runs a broadcast.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from cyme.values import replace
 from cyme.worker_protocol.sessions.returns import ENDED
 from tests.support.days import Day, ErrorKind, Fault, FaultKind, Job
 from tests.support.days.chance import stream
+from tests.support.days.traffic import IGNORE
 from tests.support.playing.code import Code, Discard, Fate, fate_of
 from tests.support.playing.defects import Defect, Planted, Run
 from tests.support.playing.deliveries import Delivery, Stage, exception_of, traceback_of
@@ -103,7 +105,7 @@ class Player(Scene):
 
     def _publish(self, messages: Iterable[Delivery]) -> None:
         for each in messages:
-            if each.queue in self._consumed:
+            if each.queue in self._consumed or each.task.kind.is_broadcast:
                 self._queues.setdefault(each.queue, deque()).append(each)
             else:
                 self.unread[each.queue] += 1
@@ -181,7 +183,8 @@ class Player(Scene):
             return  # The worker was killed.
         if planted:
             planted.runs.append(Run(self.clock.now_s, fate.is_struck))
-        if self._code_of(worker).of(message.name).discard is Discard.IGNORED:
+        discard = self._code_of(worker).of(message.name).discard
+        if discard is Discard.IGNORED or fate.error == IGNORE:
             self._notify(worker, ignored=message.uuid)
         elif fate.error is None:
             self._succeed(worker, message, fate.run_s)
@@ -389,6 +392,10 @@ class Player(Scene):
                     del self._queues[name]
             case FaultKind.ALARM | FaultKind.BACKEND_STALL | FaultKind.RELEASE:
                 pass  # Only its traffic is played.
+            case FaultKind.PURGE | FaultKind.PLAIN_PURGE:
+                self._queues.pop(self.setup.queue_names[0], None)
+            case FaultKind.BRANCH_RESTART | FaultKind.BRANCH_KILL:
+                self._deafen(fault)  # The branch keeps its memory.
             case FaultKind.NODE_LOSS:
                 self._interrupt(replace(fault, duration_s=0.0))  # Another node takes the clients.
             case _:
@@ -401,10 +408,13 @@ class Player(Scene):
         if fault.kind is FaultKind.DATA_LOSS:
             self._queues.clear()
         if fault.kind is not FaultKind.PAUSE:
-            self._is_heard = False
-            for sink in self.listeners.listening.values():
-                sink.on_lost(fault.kind)
-            self.clock.after(fault.duration_s + DEAF_S, self._reconnect)
+            self._deafen(fault)
+
+    def _deafen(self, fault: Fault) -> None:
+        self._is_heard = False
+        for sink in self.listeners.listening.values():
+            sink.on_lost(fault.kind)
+        self.clock.after(fault.duration_s + DEAF_S, self._reconnect)
 
     def _resume(self) -> None:
         self._set_broker(is_up=True)
