@@ -77,7 +77,9 @@ def _by_incidents(at: float, setup: Setup, ledger: Ledger) -> dict[str, bool]:
         recent = (it for it in ledger.incidents if it.began_at - LOOK_S < at < it.ended_at + for_s)
         return [each.fault for each in recent if each.fault.kind in kinds]
 
-    away = {each.worker for each in lately(_OF_WORKERS, RESTART_S)}
+    # No worker comes back before its broker does.
+    outage_s = sum(it.ended_at - it.began_at for it in ledger.incidents if it.fault.kind in CLOSING)
+    away = {each.worker for each in lately(_OF_WORKERS, RESTART_S + outage_s)}
     return {
         "broker-away": bool(lately({*CLOSING, FaultKind.PAUSE}, RETURN_S)),
         "branch-failed": bool(lately(OF_BRANCHES, RETURN_S)),

@@ -9,6 +9,7 @@ from typing import Any
 
 import celery
 import redis
+from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
 
 from benchmarks.day.shop import EXPIRING
@@ -36,6 +37,10 @@ class Sender:
         connection = self._app.connection_for_write()
         connection.ensure_connection(interval_start=0.1, interval_step=0, timeout=TIMEOUT_S)
         self._producer = self._app.amqp.Producer(connection, auto_declare=False)
+        # On Redis, Kombu takes an exchange that it has not declared for a direct one.
+        for queue in settings.task_queues or ():
+            if isinstance(queue, Broadcast):
+                queue.exchange(connection.default_channel).declare()
 
     def send(self, job: Job) -> None:
         """Send a job. If the connection fails meanwhile, nobody expects the job to run."""

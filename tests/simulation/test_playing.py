@@ -210,3 +210,12 @@ def test_a_batch_that_takes_a_while_to_send_wakes_nobody_and_leaves_no_doubt():
             answers.append(branch.service.diagnoses.why())
     assert not branch.alerts()
     assert all(each.is_whole and not each.findings for each in answers[-3:])
+
+
+@pytest.mark.parametrize("seed", [4])
+def test_a_day_with_gaps_is_played_to_its_end(seed):
+    day = generate(seed, 40, scenario="gaps", rate_per_s=1, branches=1)
+    with virtual_time() as clock, running(player := Player(day, clock)) as branch:
+        gevent.sleep(200)
+        assert not any(each.active or each.reserved for each in player.workers.values())
+        assert not branch.service.diagnoses.why().depth

@@ -100,10 +100,12 @@ def draw_scenario(seed: int, scenario: str, period: Span) -> Fault:
 
 def draw_gaps(seed: int, setup: Setup, periods: Sequence[Span]) -> Iterator[Fault]:
     """Yield several short faults for each period, which may overlap. Each hides some events."""
+    # Only RabbitMQ's application stops, because a new Erlang machine makes no short outage.
+    outage = FaultKind.NODE_LOSS if setup.is_amqp else FaultKind.RESTART
     groups = (
         (0.8, {FaultKind.WORKER_RESTART: 1}),
         (0.5, {FaultKind.WORKER_KILL: 1}),
-        (0.5, {FaultKind.RESTART: 3, FaultKind.DISCONNECT: 1, FaultKind.PAUSE: 1}),
+        (0.5, {outage: 3, FaultKind.DISCONNECT: 1, FaultKind.PAUSE: 1}),
         (
             0.4 if setup.branches == 1 else 1,
             {FaultKind.BRANCH_RESTART: 1, FaultKind.BRANCH_KILL: 1},
@@ -113,7 +115,7 @@ def draw_gaps(seed: int, setup: Setup, periods: Sequence[Span]) -> Iterator[Faul
     for number, period in enumerate(periods):
         chance = stream(seed, f"gaps {number}")
         for kind in [chance.weighted(kinds) for share, kinds in groups if chance.happens(share)]:
-            lasts = kind in {FaultKind.RESTART, FaultKind.PAUSE, *OF_BRANCHES}
+            lasts = kind in {outage, FaultKind.PAUSE, *OF_BRANCHES}
             is_of_worker = kind in {FaultKind.WORKER_RESTART, FaultKind.WORKER_KILL}
             yield Fault(
                 kind=kind,
