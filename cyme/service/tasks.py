@@ -157,7 +157,7 @@ class TaskArea:
         )
         self.periodic_tasks = PeriodicTasks(context, reports, reporting.task_charts)
         self.beat_schedules = BeatSchedules(
-            context, applications, self.schedules, gateway, parts.machine
+            context, applications, self.schedules, gateway, parts.machine, reports
         )
         self.local_workers = LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes)
         settling_facts = SettlingFacts(

@@ -108,7 +108,16 @@ const FRESH_S = 7;
 /** Returns how many tasks wait, in a queue and at its workers. */
 export function waitingText(/** @type {QueueUsage} */ usage) {
   const age = usage?.age_s > FRESH_S ? ` (${duration(usage.age_s)} ago)` : "";
-  return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
+  const atLeast = usage?.depth_doubt ? "≥ " : "";
+  return atLeast + count(usage?.waiting) + age + heldBackText(usage);
+}
+
+/** Returns the tasks that wait beside a queue, as " + 5 for a limit + 2 paused". */
+export function heldBackText(/** @type {QueueUsage} */ usage) {
+  const { limited = 0, paused = 0 } = usage ?? {};
+  const more = (number, why) => (number ? ` + ${count(number)} ${why}` : "");
+  if (paused === null) return more(limited, "for a limit or a pause");
+  return more(limited - paused, "for a limit") + more(paused, "paused");
 }
 
 /** Returns a clause about a queue without known consumers. A relayed broker hides workers that Cyme did not start. */
@@ -122,7 +131,8 @@ export function allWaiting(/** @type {QueueUsage} */ usage) {
 }
 
 export function oldestWait(/** @type {QueueUsage} */ usage) {
-  return usage?.depth ? duration(usage.oldest_s) : NOTHING;
+  if (!usage?.depth) return NOTHING;
+  return usage.oldest_s === null ? "not known" : duration(usage.oldest_s);
 }
 
 /** Returns a moment as milliseconds since 1970, NaN where there is none. */

@@ -254,9 +254,9 @@ _ONLY = option(
 @command(
     "pause",
     "Pause a queue, a task or a schedule until 'cyme resume'. No worker of the app consumes from a "
-    "paused queue, so its messages wait. The calls of a paused task wait at the broker, while the "
-    "rest of their queue goes on. A paused schedule does not run, and does not catch up on the "
-    "runs that it missed.",
+    "paused queue, but the workers still run the tasks that they hold. The calls of a paused task "
+    "wait at the broker, while the rest of their queue goes on. A paused schedule does not run, "
+    "and does not catch up on the runs that it missed.",
     """
     cyme pause orders -a shop
     cyme pause task shop.send_mail -a shop
@@ -339,14 +339,18 @@ def peek(
     if all_stages or redeliver:
         print_contents(session, app, name, limit or 20, redeliver=redeliver)
         return
-    tasks = session.client.apps.of(app).queues.of(name).waiting(limit or 20)
+    queue = session.client.apps.of(app).queues.of(name)
+    tasks = queue.waiting(limit or 20)
+    doubt = "" if tasks else queue.stats().depth_doubt
     limited = actions.for_limits(session, app, name)
-    print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited))
+    print_rows(session, _WAITING, tasks, nothing=_nothing_in(app, name, limited, doubt))
     if limited:
         session.info(f"{limited} This list does not show such tasks; --all does.")
 
 
-def _nothing_in(app: str, queue: str, limited: str) -> str:
+def _nothing_in(app: str, queue: str, limited: str, doubt: str) -> str:
+    if doubt:
+        return f"Cyme finds no message in the queue {queue}, but it may have messages: {doubt}."
     return (
         f"The queue {queue} of the app {app} {'has no message itself' if limited else 'is empty'}."
     )
@@ -367,13 +371,15 @@ def purge(session: Session, words: Sequence[str]) -> int:
     depth = stats.depth  # None if the broker does not know it
     if stats.error:
         session.warn(f"The queue cannot be read: {stats.error}")
+    if stats.depth_doubt and depth:
+        session.warn(f"The purge may leave messages: {stats.depth_doubt}.")
     in_lines = stats.get("limited") or 0
     if depth is not None:
         depth += in_lines + (stats.hidden or 0)  # the broker purges hidden messages too
     if in_lines:
         session.info(f"The lines of limits and pauses have {counted(in_lines, 'task')} of {name}.")
     elif depth == 0 and "limited" not in stats and not actions.for_limits(session, app, name):
-        session.info(_nothing_in(app, name, ""))
+        session.info(_nothing_in(app, name, "", stats.depth_doubt))
         _warn_of_taken(session, app, name)
         if session.given.output is not None:
             print_data(session, {"purged": 0})

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
 from cyme.cli.reading.cluster import vitals
-from cyme.cli.reading.lookup import rows_in_apps
+from cyme.cli.reading.lookup import rows_in, rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import LimitRow, QueueRow, infos
 from cyme.cli.task_pauses import pause_text
@@ -44,7 +44,19 @@ def read_queues(session: Session, row_filter: RowFilter) -> list[QueueRow]:
         theirs = [row for (of, _), row in by_name.items() if of and session.app in {None, of}]
         rows = sorted([*rows, *theirs], key=lambda row: (row.app, row.name))
     limits = limits_at_hand(session) if rows else []
-    return [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
+    rows = [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
+    return _with_pauses(session, rows)
+
+
+def _with_pauses(session: Session, rows: list[QueueRow]) -> list[QueueRow]:
+    apps = rows_in(session.client.apps, ()) if rows else []
+    paused = {(app.name, name) for app in apps for name in app.paused_queues}
+
+    def marked(row: QueueRow) -> QueueRow:
+        trouble = "; ".join(filter(None, ("it is paused", row.trouble)))
+        return QueueRow({**row, "trouble": trouble})
+
+    return [marked(row) if (row.app, row.name) in paused else row for row in rows]
 
 
 def _queue_vitals(
@@ -64,8 +76,8 @@ def _queue_vitals(
 def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
     """Return the queues in ``vitals``, each with ``trouble`` and ``alerts``.
 
-    ``trouble`` describes a read error, stale figures and the queue's alerts. It is empty for a
-    healthy queue. ``alerts`` has the kinds of those alerts.
+    ``trouble`` describes a read error, incomplete or stale figures and the queue's alerts. It is
+    empty for a healthy queue. ``alerts`` has the kinds of those alerts.
     """
     by_queue: dict[tuple[str | None, str], list[AlertInfo]] = {}
     for alert in vitals.alerts:
@@ -76,7 +88,8 @@ def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
         alerts = by_queue.get((row.app, row.name), [])
         age_s = row.age_s or 0.0
         stale = f"its figures are {age_s:.0f} s old" if age_s > _FRESH_S else ""
-        reasons = [row.error, stale, *(alert.reason for alert in alerts)]
+        doubt = row.depth_doubt and f"its depth may be incomplete: {row.depth_doubt}"
+        reasons = [row.error, doubt, stale, *(alert.reason for alert in alerts)]
         return QueueRow(
             {
                 **row,

@@ -28,10 +28,13 @@ class StoredGroups(UseCases):
         self._workers = workers
         self._expiry = ExpiryClock(self._clock, GROUP_KEPT_S)
 
-    def follow(self, app: str, workers: Sequence[RunningWorker]) -> None:
+    def follow(
+        self, app: str, workers: Sequence[RunningWorker], ended: Sequence[RunningWorker]
+    ) -> None:
         """Store the groups of an app's workers, and forget those that have long had none."""
         running = groups_of(workers, self._clock.wall())
-        changes = group_changes(stored_groups(self._records, app), running, self._expiry.now())
+        stored = stored_groups(self._records, app)
+        changes = group_changes(stored, running, self._expiry.now(), ended)
         for group in changes.stored:
             self._store(app, group)
         for name in changes.forgotten:

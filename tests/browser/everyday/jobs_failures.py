@@ -61,6 +61,8 @@ def test_share_a_failure(shop, person):
     else:
         shop.cyme("retry", uuid)
     shop.reaches(uuid, "SUCCESS")
+    expect(person.main.locator(".task-state")).to_have_text("done", timeout=WORKER_MS)
+    expect(person.main.locator(".task-outcome")).not_to_contain_text("MailboxFull")
     page.goto(shared)
     wait_live(page)
     person.reads("MailboxFull('the mailbox is full')", attempts(person).first)
@@ -88,6 +90,9 @@ def test_retry_one_kind_of_failure(shop, person):
     for uuid in wanted:
         shop.reaches(uuid, "SUCCESS")
     assert shop.task(other)["state"] == "FAILURE"
+    done = person.main.get_by_role("region", name="Done at a retry")
+    expect(done).to_contain_text(re.compile("2 . UnknownAddress"), timeout=WORKER_MS)
+    assert "UnknownAddress" in shop.cyme("get", "failures", "--state", "cured").out
 
 
 def test_mark_a_failure_as_handled_until_it_happens_again(shop, person, axe):

@@ -13,6 +13,7 @@ import {
   link,
   notice,
   panel,
+  pausedBadge,
   screenHead,
   stateBadge,
   time,
@@ -23,7 +24,7 @@ import { celeryDetails } from "../../workers/celery-details.js";
 import { busyOf } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
 import { absence } from "../../workers/groups.js";
-import { kindOf } from "../../workers/worker-table.js";
+import { failedText, kindOf } from "../../workers/worker-table.js";
 import { lastTasks } from "./last-tasks.js";
 
 const ABILITIES = {
@@ -81,9 +82,14 @@ class WorkerScreen {
     refill(this.actions, [shape, worker?.app], () => this.#actionsOf(worker));
     refill(this.body, shape ?? absence(this.context.live), () => (worker ? this.#build(worker) : this.#missing()));
     if (!worker) return;
+    const { live } = this.context;
     const { problems, running, about } = this.panels;
     refill(problems, worker.problems, () => worker.problems.map((body) => notice({ kind: "warn", body })));
-    refill(about, [{ ...worker, seen_at: null }, busyOf(this.context.live, [worker])], () => this.#facts(worker));
+    refill(
+      about,
+      [{ ...worker, seen_at: null }, busyOf(live, [worker]), live.apps.get(worker.app)?.paused_queues],
+      () => this.#facts(worker),
+    );
     if (this.ofInstance) void this.ofInstance.update();
     else refill(running, [worker.running, worker.busy], () => this.#running(worker));
   }
@@ -142,7 +148,7 @@ class WorkerScreen {
     const { app, group, instance, branch } = worker;
     const queueLink = (/** @type {string} */ name) =>
       live.queues.get(`${app}/${name}`) ? link(name, href("queues", app, name)) : name;
-    const queues = worker.queues.map((name, at) => [at > 0 && ", ", queueLink(name)]);
+    const queues = worker.queues.map((name, at) => [at > 0 && ", ", queueLink(name), pausedBadge(live, { app, name })]);
     return facts([
       ["App", app ? link(app, href("apps", app)) : "not known"],
       ["Group", group ? link(group, href("workers", { app, group })) : "not known"],
@@ -152,7 +158,8 @@ class WorkerScreen {
       ["Queues", queues.length ? queues : NOTHING],
       instance && ["Instance", link(instance, href("instances", instance))],
       branch && ["Branch", link(branch, href("branches", branch))],
-      worker.taken !== null && ["Tasks", `${count(worker.taken)} started, ${count(worker.failed)} failed`],
+      worker.taken !== null && ["Tasks started", count(worker.taken)],
+      !instance && ["Failures seen", failedText(worker)],
       worker.load.length > 0 && ["Load", worker.load.map(figure).join(", ")],
       worker.began_at && ["Started", time(worker.began_at)],
       worker.state !== "running" && ["Last seen", time(worker.seen_at)],
