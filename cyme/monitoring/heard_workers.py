@@ -18,7 +18,8 @@ from typing import Final, NamedTuple
 from msgspec import Struct, field
 
 from cyme.models.running_workers import failed_in
-from cyme.models.task_events import NO_STATEMENT, Statement, TaskEvent, WorkerEvent
+from cyme.models.task_events import NO_STATEMENT, STARTED, Statement, TaskEvent, WorkerEvent
+from cyme.monitoring.attempts.states import OUTCOMES
 
 #: Maximum number of workers of one broker that are remembered.
 WORKERS_MAX: Final = 2_000
@@ -58,6 +59,7 @@ class WorkerRecord(Struct):
         disconnected_at: When a survey last found that it has no connection.
         is_start_heard: Whether this branch has heard it come online.
         left_at: When it announced its shutdown; it may finish tasks after that.
+        unfinished: From then on, the most tasks that it may still run.
         is_up: Whether it was online and not silent when ``WorkerRecords`` last listed it.
         mixed_at: When its heartbeats last changed their release without a start. It then stands
             for two workers that state no identity.
@@ -71,6 +73,7 @@ class WorkerRecord(Struct):
     disconnected_at: float = -inf
     is_start_heard: bool = False
     left_at: float | None = None
+    unfinished: float = inf
     breaks: tuple[Break, ...] = ()
     online: bool = True
     is_up: bool = True
@@ -142,6 +145,15 @@ class WorkerRecord(Struct):
         later = (failed for at, failed in self.restarts if at >= process_began_at - OVERTAKEN_S)
         return next(later, 0)
 
+    def record_finishing(self, event: TaskEvent, now: float) -> None:
+        """Count the tasks that it begins and ends after its shutdown."""
+        if self.left_at is None:
+            return
+        if event.kind is STARTED:
+            self.unfinished += 1
+        elif event.kind in OUTCOMES and now - self.left_at > OVERTAKEN_S:
+            self.unfinished -= 1  # the count of its shutdown may lack an earlier end
+
     def record_failure(self, exception: str) -> None:
         self.failures[exception] = self.failures.get(exception, 0) + 1
 
@@ -157,6 +169,7 @@ class WorkerRecord(Struct):
         self.release = event.release or self.release
         self.celery = event.celery
         if not event.online:
+            self.unfinished = inf if event.active is None else event.active
             self.active = 0
         elif event.active is not None:
             self.active = max(0, event.active)

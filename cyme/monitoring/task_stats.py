@@ -214,7 +214,7 @@ class TaskLedger:
             if event.kind is not SENT and event.kind not in CONCLUDED:
                 task.heard_at = now
                 self.clocks.note(event.node, event.at, now)
-                self._record_heard(task, event, now)
+                self._record_heard(task, event, now).record_finishing(event, now)
             elif event.kind in CONCLUDED and (worker := self._workers.find(task.active_on)):
                 self._record_concluded(task, worker)
             self._record_activity(task)

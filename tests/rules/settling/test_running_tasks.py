@@ -118,11 +118,10 @@ def test_a_task_that_another_worker_has_is_not_over():
         (3, {}, {}, "SILENT"),
         (1, {}, {}, "stays"),
         (3, {"is_start": True}, {}, "stays"),
-        (3, {"online": False}, {}, "stays"),
         (3, {}, {"shared": {NODE}}, "stays"),
         (3, {}, {"delayed": {NODE}}, "stays"),
     ],
-    ids=["idle", "too soon", "successor", "shutdown", "namesake", "events wait"],
+    ids=["idle", "too soon", "successor", "namesake", "events wait"],
 )
 def test_a_heartbeat_without_a_running_task_stands_for_an_answer(after_s, beat, signs, state):
     assert Scene().start().beat(0, after_s, **beat).state(signs=signs) == state
@@ -250,6 +249,32 @@ def test_a_worker_that_shuts_down_may_finish_its_task_for_an_hour():
     assert scene.state(signs={"connected": ()}) == "UNHEARD"
 
 
+def test_a_worker_that_has_finished_one_task_after_its_shutdown_may_run_another():
+    scene = running().start(uuid="v").beat(2, 3, online=False)
+    assert scene.wait(3).report("succeeded", uuid="v").wait(1).state() == "stays"
+    assert scene.wait(600).state() == "stays"
+
+
+@pytest.mark.parametrize(
+    ("active", "later", "state"),
+    [
+        (0, [], "SILENT"),
+        (None, [], "stays"),
+        (1, [(3, "succeeded")], "SILENT"),
+        (1, [(0.1, "succeeded")], "stays"),
+        (1, [(3, "started"), (3, "succeeded")], "stays"),
+    ],
+    ids=["idle", "no count", "has finished", "ended before the count", "began after the count"],
+)
+def test_a_shutdown_counts_the_tasks_that_its_worker_still_finishes(active, later, state):
+    scene = running().beat(active, 1, online=False)
+    for after_s, kind in later:
+        scene.wait(after_s).report(kind, uuid="v")
+    assert scene.wait(SILENCE_S).state() == state
+    assert scene.state(scene.answer(pid=8, began_at=scene.now)) == state
+    assert scene.state(signs={"delayed": {NODE}}) == "stays"
+
+
 def test_a_worker_that_shuts_down_starts_nothing():
     scene = Scene().report("received").beat(0, 1, online=False)
     assert scene.wait(1).state() == "stays"
@@ -261,7 +286,7 @@ def test_a_worker_that_shuts_down_starts_nothing():
     [("received", 1, "UNHEARD"), ("started", 1, "stays"), ("started", 4000, "UNHEARD")],
 )
 def test_a_successor_after_a_shutdown_has_the_same_record(kind, after_s, state):
-    scene = Scene().report(kind).beat(0, 1, online=False).beat(0, 5, is_start=True)
+    scene = Scene().report(kind).beat(1, 1, online=False).beat(0, 5, is_start=True)
     began_at = scene.now
     assert scene.beat(0, after_s).state(scene.answer(began_at=began_at)) == state
 

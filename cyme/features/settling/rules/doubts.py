@@ -41,14 +41,14 @@ def is_in_doubt(held: QuietTask, signs: Signs) -> bool:
         return True
     if task.kind is RECEIVED:
         return _is_overdue(held, signs) and not worker.active
-    if not (worker.beats and worker.online):
+    if not worker.beats or worker.left_at is not None:
         return _is_overdue(held, signs)
     return runs_fewer(worker, len(signs.started.get(task.worker_id, ())))
 
 
 def runs_fewer(worker: WorkerRecord, started: int) -> bool:
     """Return whether a worker counts fewer running tasks than its events have left open."""
-    return worker.beats and worker.online and worker.active < started
+    return worker.beats and worker.left_at is None and worker.active < started
 
 
 def is_purged(task: SeenTask, signs: Signs) -> bool:

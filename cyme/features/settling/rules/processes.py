@@ -5,7 +5,8 @@ Laws:
 * a branch knows the processes that it has started. An earlier worker that lists its tasks has those
   and no others, regardless of its age;
 * a node name is a label, so an answer counts only if it is from the process of the task;
-* a worker that has announced its shutdown is silent, and may still finish its running tasks;
+* a worker that has announced its shutdown is silent, and may still finish the tasks that it
+  counted then;
 * a silence counts only once the worker has had the time to reconnect after a gap.
 """
 
@@ -67,9 +68,10 @@ def process_of(held: QuietTask, evidence: Evidence) -> Process:
         return Process.MAY_HAVE_IT if is_unsure else Process.HAS_RELEASED_IT
     if by_signs is not Process.MAY_HAVE_IT:
         return by_signs
-    if answer is not None and answer.own_count is not None and supervised is None:
-        return _beside_successor(held, signs)
-    return Process.HAS_RELEASED_IT if _is_idle(held, signs) else Process.MAY_HAVE_IT
+    if _is_idle(held, signs):
+        return Process.HAS_RELEASED_IT
+    has_successor = answer is not None and answer.own_count is not None and supervised is None
+    return _beside_successor(held, signs) if has_successor else Process.MAY_HAVE_IT
 
 
 def is_from_process_of(held: QuietTask, answer: WorkerAnswer, now: float) -> bool:
@@ -111,7 +113,7 @@ def _is_left(task: SeenTask, supervised: Supervised) -> bool:
 def _has_fallen_silent(held: QuietTask, worker: WorkerRecord, now: float) -> bool:
     if now - held.listed_at < worker.period_s * PERIODS_MISSED_MAX and worker.beats:
         return False
-    if not worker.online:
+    if worker.left_at is not None:
         return held.task.kind is not STARTED and worker.is_silent(now)
     if worker.is_replaced(now):
         return True
@@ -138,12 +140,15 @@ def _beside_successor(held: QuietTask, signs: Signs) -> Process:
 
 
 def _is_idle(held: QuietTask, signs: Signs) -> bool:
-    """Return whether a later heartbeat of the task's process has counted no running task."""
+    """Return whether a later heartbeat or the shutdown of the task's process leaves no task."""
     task = held.task
     worker = signs.workers.get(task.worker_id)
     if worker is None or task.kind is not STARTED or task.worker in signs.delayed:
         return False
     is_mixed = task.worker in signs.shared and not worker.statement.identity
     is_successor = worker.is_start_heard and worker.began_at > task.heard_at
-    is_later = worker.heartbeat_at > held.seen_at + ORDER_MARGIN_S
-    return is_later and worker.online and not (worker.active or is_mixed or is_successor)
+    if is_mixed or is_successor:
+        return False
+    if worker.left_at is not None:
+        return worker.unfinished <= 0
+    return worker.heartbeat_at > held.seen_at + ORDER_MARGIN_S and not worker.active
