@@ -253,12 +253,14 @@ def tasks_stranded(case: Case) -> Verdict:
         return None
     instance = tasks[0].instance
     left_s = max(0.0, _any_limit_s(case) - max(each.at_s for each in tasks))
+    is_known = any(each.answer for each in case.workers)
+    when = f"in {duration(left_s)}" if is_known else "after the visibility timeout"
     logs = Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,))
     return Finding(
         cause=Cause.TASKS_STRANDED,
         reason=(
             f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
-            f"unacknowledged; {case.facts.kind.name} delivers them again in {duration(left_s)}."
+            f"unacknowledged; {case.facts.kind.name} delivers them again {when}."
         ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)

@@ -293,6 +293,8 @@ def test_stranded_tasks_of_a_queue_return_after_the_timeout_that_a_worker_report
     found = redelivery.tasks_stranded(case(*workers, kind=REDIS, stranded=stranded))
     assert found.tasks == ("t9",)
     assert found.reason.endswith("delivers them again in 2 min.")
+    found = redelivery.tasks_stranded(case(stopped_worker(), kind=REDIS, stranded=stranded))
+    assert found.reason.endswith("delivers them again after the visibility timeout.")
 
 
 def test_the_missing_tasks_of_another_queue_blame_no_ttl_and_no_consumer():
