@@ -11,7 +11,7 @@ from collections.abc import Container
 
 from benchmarks.day.account import Account, Claim
 from benchmarks.day.excuses import CLOSING
-from benchmarks.day.honesty import DEAFENING, OF_A_BACKLOG, RETURN_S, has_backlog, is_lost
+from benchmarks.day.honesty import OF_A_BACKLOG, RETURN_S, has_backlog, is_lost
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
 from tests.support.days import Fault, FaultKind, Setup
 from tests.support.days.faults import OF_BRANCHES
@@ -86,7 +86,7 @@ def _by_incidents(at: float, setup: Setup, ledger: Ledger) -> dict[str, bool]:
         "branch-fenced": bool(lately(OF_BRANCHES, RETURN_S)),
         "instance-not-running": bool(away),
         "no-consumer": len(away) == setup.workers or bool(lately(CLOSING, RETURN_S)),
-        "events-missing": bool(lately({*DEAFENING, *_OF_WORKERS}, MISSING_S + RESTART_S)),
+        "events-missing": bool(lately({*CLOSING, FaultKind.PAUSE}, MISSING_S + RETURN_S)),
         "unmanaged-worker": setup.plain_workers > 0 and not setup.is_attached,
     }
 
