@@ -70,12 +70,14 @@ class Balance(Struct):
         excused: The deficit that is no news. Each report can only lower it, except by a loss.
         pending: The report that waits for its events.
         is_behind: Whether the last confirmed report had overdue starts.
+        is_early: Whether events may have been off at ``balanced_at``.
     """
 
     balanced_at: float
     excused: float
     pending: Report | None = None
     is_behind: bool = False
+    is_early: bool = False
 
     def take(self, report: Report) -> list[Result]:
         """Take a report, and return the results of those that need no more waiting."""
@@ -88,6 +90,7 @@ class Balance(Struct):
         self.excused = min(self.excused, report.deficit + report.overtaken)
         if self.pending is None:
             report.excused = self.excused
+            report.is_early = self.is_early
             self.pending = report
             if not report.overdue:
                 results.append(self._close(report))
@@ -104,4 +107,5 @@ class Balance(Struct):
             self.excused = report.deficit - report.waiting + overtaken
         if is_balanced or (result.lost > 0 and not report.waiting):
             self.balanced_at = report.at
+            self.is_early = False
         return result

@@ -64,6 +64,7 @@ class Arrivals(Struct):
         starts: How many starts. It is never reset, because too many do no harm.
         clock: The logical clock of the last start, which arrived at ``start_at``.
         heard_at: When any event last arrived.
+        online_at: When it last came online without having run a task.
         beat: The count of the last heartbeat, and ``starts`` then.
     """
 
@@ -71,6 +72,7 @@ class Arrivals(Struct):
     clock: int = 0
     start_at: float = -inf
     heard_at: float = -inf
+    online_at: float = -inf
     beat: tuple[int, int] = (0, 0)
 
 
@@ -124,6 +126,8 @@ class CountedWorker(Struct):
         starts = self.arrivals.starts
         earlier_count, earlier_starts = self.arrivals.beat
         self.arrivals.beat = count, starts
+        if event.is_start and not count:
+            self.arrivals.online_at = now
         if count < earlier_count or (event.is_start and not count):
             self._restart()
         if self.balance and self.answer and not self.answer.count.has_silent_tasks:
@@ -166,13 +170,15 @@ class CountedWorker(Struct):
         before = earlier.outbox if earlier else _NO_OUTBOX
         self.copies = self.copies.after(outbox, before, now)
         report = self._report_of(answer)
-        is_new = answer.count.uptime_s + IN_FLIGHT_S < listened_s
+        uptime_s = answer.count.uptime_s
+        is_new = min(uptime_s + IN_FLIGHT_S, now - self.arrivals.online_at) < listened_s
         if self.balance is None:
             has_events = self.sends_events or outbox.waiting_events or outbox.dropped_events
             if sends is Sends.UNKNOWN and not has_events:
                 return
-            self.balance = Balance(now - answer.count.uptime_s, 0) if is_new else Balance(now, inf)
-            report.is_early = sends is not Sends.FROM_START
+            began_at = now - min(uptime_s, listened_s)
+            self.balance = Balance(began_at, 0) if is_new else Balance(now, inf)
+            self.balance.is_early = sends is not Sends.FROM_START
         balance = self.balance
         since = min(balance.balanced_at, earlier.at if earlier else inf)
         if (earlier or is_new) and outbox.dropped_events > before.dropped_events:

@@ -177,6 +177,27 @@ def test_tasks_before_the_events_were_switched_on_are_only_a_period(worker):
     assert (worker.periods, worker.shortfall) == ([Span(100, 104, Reason.EVENTS_OFF)], Shortfall())
 
 
+def test_such_tasks_are_no_loss_if_only_a_later_report_proves_them_missing(worker):
+    worker.beat(is_start=True)
+    worker.start(3, fate="vanish")
+    worker.answer(4, Sends.FROM_NOW, unordered=4)
+    worker.start(4)
+    for _ in range(3):
+        worker.answer(5, Sends.FROM_NOW)
+    assert [each.reason for each in worker.periods] == [Reason.EVENTS_OFF]
+    assert worker.shortfall == Shortfall()
+
+
+def test_a_worker_that_comes_online_after_the_branch_is_new_although_its_process_is_older(worker):
+    worker.wait(3)
+    worker.accounts.begin(worker.now)
+    worker.beat(1, is_start=True)
+    worker.start(5, fate="vanish")
+    for _ in range(2):
+        worker.answer(4, Sends.FROM_NOW)
+    assert worker.periods == [Span(103, 108, Reason.EVENTS_OFF)]
+
+
 def test_heartbeats_are_not_compared_if_they_count_tasks_without_events(worker):
     worker.answer(has_silent_tasks=True)
     for count in range(9):
