@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Container
+from math import inf
 
 from benchmarks.day.account import Account, Claim
 from benchmarks.day.excuses import CLOSING
@@ -23,6 +24,8 @@ RESTART_S = 45.0
 LOOK_S = 5.0
 #: The finding ``events-missing`` outlasts the last loss by so long.
 MISSING_S = 90.0
+#: Cyme notices within so many seconds that a task has ended without an event.
+NOTICE_S = 20.0
 
 _OF_WORKERS = {FaultKind.WORKER_RESTART, FaultKind.WORKER_KILL}
 #: The causes behind the kinds of alerts that have another name.
@@ -112,12 +115,15 @@ def _by_tasks(claim: Claim, ledger: Ledger) -> dict[str, bool]:
 
 
 def _may_seem_lost(attempts: list[Attempt], ledger: Ledger) -> bool:
-    """Return whether a worker was killed after it had begun a task that did not run again."""
+    """Return whether a worker was killed after it had begun a task that had not long ended."""
     last = max((mark for each in attempts for mark in each.started), default=None)
+    ended_at = (
+        max(it.ended[-1].at if it.ended else inf for it in attempts if it.started) if last else inf
+    )
     return last is not None and any(
         each.fault.kind is FaultKind.WORKER_KILL
         and worker_name(each.fault.worker or 0) == last.worker
-        and last.at < each.ended_at
+        and last.at < each.ended_at < ended_at + NOTICE_S
         for each in ledger.incidents
     )
 

@@ -60,6 +60,7 @@ class WorkerRecord(Struct):
         is_start_heard: Whether this branch has heard it come online.
         left_at: When it announced its shutdown; it may finish tasks after that.
         unfinished: From then on, the most tasks that it may still run.
+        idle_at: When a heartbeat last counted no running task.
         is_up: Whether it was online and not silent when ``WorkerRecords`` last listed it.
         mixed_at: When its heartbeats last changed their release without a start. It then stands
             for two workers that state no identity.
@@ -74,6 +75,7 @@ class WorkerRecord(Struct):
     is_start_heard: bool = False
     left_at: float | None = None
     unfinished: float = inf
+    idle_at: float = -inf
     breaks: tuple[Break, ...] = ()
     online: bool = True
     is_up: bool = True
@@ -173,6 +175,7 @@ class WorkerRecord(Struct):
             self.active = 0
         elif event.active is not None:
             self.active = max(0, event.active)
+            self.idle_at = self.idle_at if self.active else now
             if self.active and self.sends_events is None:
                 self.sends_events = False
 

@@ -1,4 +1,4 @@
-"""The verdict on what Cyme tells of one task. It is sent at 1 s, and its worker is killed at 10 s."""
+"""The verdict on what Cyme tells of one task. It is sent at 1 s, and a fault comes at 10 s."""
 
 import pytest
 

@@ -27,6 +27,7 @@ from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.task_events import STARTED, TaskEventKind
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.attempts.timeline import ROUNDING_S
 from cyme.monitoring.collected import Collected
 from cyme.monitoring.seen_task import SeenTask
@@ -35,6 +36,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
+from cyme.values import replace
 
 SETTLING_PERIOD_S: Final = timer_s(5.0)
 
@@ -65,6 +67,7 @@ class _Check(Struct, kw_only=True):
     listed_at: float = -inf
     next_at: float = -inf
     has_lost_its_worker: bool = False
+    is_released: bool = False
     verdict: Verdict | None = None
     verdict_at: float = inf
 
@@ -124,7 +127,8 @@ class Settling(PeriodicTask):
         memory.checks = {uuid: it for uuid, it in memory.checks.items() if uuid in uuids}
         if not tasks:
             return
-        signs = self._facts.signs(collected, tasks)
+        released = {uuid for uuid, each in memory.checks.items() if each.is_released}
+        signs = replace(self._facts.signs(collected, tasks), released=released)
         by_broker: defaultdict[Broker, list[QuietTask]] = defaultdict(list)
         for each in self._doubted(tasks, signs, memory):
             by_broker[self._facts.broker_of(each.task) or collected.broker].append(each)
@@ -186,6 +190,7 @@ class Settling(PeriodicTask):
             check = memory.checks.setdefault(task.uuid, _Check(heard=task.heard))
             if evidence.listed.get(task.uuid) == task.worker:
                 check.listed_at = before.now
+                check.is_released = False
             check.has_lost_its_worker = doubts.has_lost_its_worker(
                 each._replace(listed_at=check.listed_at), before
             )
@@ -207,6 +212,7 @@ class Settling(PeriodicTask):
         verdict = verdict_on(held, evidence)
         if verdict and verdict.kind is TaskEventKind.UNKNOWN and self._is_upgrading():
             verdict = None
+        check.is_released |= verdict is not None and verdict.reason == WhyUnknown.SILENT
         if verdict != check.verdict:
             check.verdict = verdict
             check.verdict_at = now

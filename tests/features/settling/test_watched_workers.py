@@ -82,6 +82,17 @@ def test_a_silent_end_needs_two_looks_and_spares_the_running_task(watch):
     assert "its outcome is unknown" in watch.service.diagnoses.why("ended").state
 
 
+def test_a_silent_end_stays_one_if_its_worker_dies_before_the_second_look(watch):
+    watch.starts("ended", "ship")
+    watch.starts("runs")
+    watch.clock.advance(1)
+    watch.counts(1, period_s=4.0)
+    watch.listed_tasks = ["runs"]
+    watch.after(1)
+    assert watch.after(3, "ended", "runs", answers=False) == ["UNKNOWN", "LOST"]
+    assert watch.task("ended").exception == WhyUnknown.SILENT
+
+
 def test_an_event_between_two_looks_begins_them_anew(watch):
     watch.starts("a")
     watch.counts(0)

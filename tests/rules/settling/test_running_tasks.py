@@ -195,6 +195,14 @@ def test_a_task_may_have_ended_first_if_its_worker_counted_fewer():
     assert scene.state(signs={"silent_names": {"pay"}}) == "DIED"
 
 
+def test_a_task_that_an_idle_heartbeat_has_followed_does_not_die_with_its_worker():
+    scene = Scene().start().beat(0, 3).start(uuid="v").beat(1, 3)
+    assert scene.state() == "SILENT"
+    assert scene.wait(SILENCE_S).state() == "SILENT"
+    scene = Scene().start(uuid="v", name="check").beat(0, 3).start().beat(1, 3)
+    assert scene.wait(SILENCE_S).state() == "lost"
+
+
 def test_the_last_batch_of_a_busy_worker_may_have_had_the_end():
     busy = {died().quiet().task.worker_id}
     assert died().state(busy=busy) == "DIED"

@@ -47,6 +47,7 @@ class Signs(Struct, frozen=True, kw_only=True):
         workers: What the events of workers show, by their ids.
         supervised: By node name, for the instances whose supervisor has answered.
         started: By the id of a worker, the tasks that it runs according to their events.
+        released: The tasks that an earlier look has found ended without an event.
         delayed: The node names whose events wait in an outbox.
         connected: The node names of the workers that are known to run.
         shared: The node names that several workers have, so an answer may be from any of them.
@@ -60,6 +61,7 @@ class Signs(Struct, frozen=True, kw_only=True):
     workers: Mapping[str, WorkerRecord] = field(default_factory=dict)
     supervised: Mapping[str, Supervised] = field(default_factory=dict)
     started: Mapping[str, Sequence[SeenTask]] = field(default_factory=dict)
+    released: Container[str] = ()
     delayed: Container[str] = ()
     connected: Container[str] = ()
     shared: Container[str] = ()

@@ -67,7 +67,7 @@ def process_of(held: QuietTask, evidence: Evidence) -> Process:
         is_unsure = may_omit(answer, task) or task.worker in signs.delayed
         return Process.MAY_HAVE_IT if is_unsure else Process.HAS_RELEASED_IT
     if by_signs is not Process.MAY_HAVE_IT:
-        return by_signs
+        return Process.HAS_RELEASED_IT if has_ended_before(task, signs) else by_signs
     if _is_idle(held, signs):
         return Process.HAS_RELEASED_IT
     has_successor = answer is not None and answer.own_count is not None and supervised is None
@@ -97,6 +97,13 @@ def may_omit(answer: WorkerAnswer, task: SeenTask) -> bool:
 def break_after(task: SeenTask, worker: WorkerRecord) -> Break | None:
     """Return the first time that a worker came online without a shutdown, after a task's event."""
     return next((each for each in worker.breaks if each.back_at > task.heard_at), None)
+
+
+def has_ended_before(task: SeenTask, signs: Signs) -> bool:
+    """Return whether a worker that has ended had already shown that it no longer ran a task."""
+    worker = _sole_process(task, signs)
+    was_idle = worker is not None and worker.idle_at > task.heard_at + ORDER_MARGIN_S
+    return was_idle or task.uuid in signs.released
 
 
 def _is_left(task: SeenTask, supervised: Supervised) -> bool:
@@ -141,14 +148,21 @@ def _beside_successor(held: QuietTask, signs: Signs) -> Process:
 
 def _is_idle(held: QuietTask, signs: Signs) -> bool:
     """Return whether a later heartbeat or the shutdown of the task's process leaves no task."""
-    task = held.task
+    worker = _sole_process(held.task, signs)
+    if worker is None:
+        return False
+    if worker.left_at is not None and worker.unfinished <= 0:
+        return True
+    is_idle_now = worker.left_at is None and not worker.active
+    idle_at = worker.heartbeat_at if is_idle_now else worker.idle_at
+    return idle_at > held.seen_at + ORDER_MARGIN_S
+
+
+def _sole_process(task: SeenTask, signs: Signs) -> WorkerRecord | None:
+    """Return the worker of a started task, if its counts are current and of that process alone."""
     worker = signs.workers.get(task.worker_id)
     if worker is None or task.kind is not STARTED or task.worker in signs.delayed:
-        return False
+        return None
     is_mixed = task.worker in signs.shared and not worker.statement.identity
     is_successor = worker.is_start_heard and worker.began_at > task.heard_at
-    if is_mixed or is_successor:
-        return False
-    if worker.left_at is not None:
-        return worker.unfinished <= 0
-    return worker.heartbeat_at > held.seen_at + ORDER_MARGIN_S and not worker.active
+    return None if is_mixed or is_successor else worker

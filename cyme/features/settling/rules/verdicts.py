@@ -21,6 +21,7 @@ from cyme.features.settling.rules.processes import (
     ORDER_MARGIN_S,
     Process,
     break_after,
+    has_ended_before,
     is_from_process_of,
     may_omit,
     process_of,
@@ -141,6 +142,7 @@ def _may_have_ended_first(held: QuietTask, evidence: Evidence) -> bool:
     started = sum(
         each.heard_at <= last_at and not (each.is_ignored or each.name in signs.silent_names)
         for each in signs.started.get(task.worker_id, ())
+        if not has_ended_before(each, signs)
     )
     return runs_fewer(worker, started) if broken is None else broken.active < started
 
