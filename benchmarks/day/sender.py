@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import celery
 import redis
+from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
 
 from benchmarks.day.shop import EXPIRING
@@ -35,6 +37,10 @@ class Sender:
         connection = self._app.connection_for_write()
         connection.ensure_connection(interval_start=0.1, interval_step=0, timeout=TIMEOUT_S)
         self._producer = self._app.amqp.Producer(connection, auto_declare=False)
+        # On Redis, Kombu takes an exchange that it has not declared for a direct one.
+        for queue in settings.task_queues or ():
+            if isinstance(queue, Broadcast):
+                queue.exchange(connection.default_channel).declare()
 
     def send(self, job: Job) -> None:
         """Send a job. If the connection fails meanwhile, nobody expects the job to run."""
@@ -63,6 +69,12 @@ class Sender:
                 self._app.send_task(
                     EXPIRING, expires=0.001, ignore_result=True, connection=connection
                 )
+
+    def purge(self, queue: str) -> None:
+        """Do what ``celery purge`` does. That fails while the broker is away."""
+        connection = self._app.connection_for_write()
+        with connection, suppress(OperationalError, *connection.connection_errors):
+            connection.default_channel.queue_purge(queue)
 
     def _signature(self, task: Task) -> Any:
         kind = task.kind
