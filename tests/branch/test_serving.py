@@ -156,7 +156,7 @@ def run_changed(home, change, *arguments):
 def test_workers_that_stop_with_their_branch_do_so_before_it_is_ready(home):
     """An earlier run may have left them."""
     stopping = """
-def stop_asked(loaded, listening, tls, lifetimes, *_):
+def stop_asked(loaded, listening, lifetimes, **_):
     lifetimes.at_end(lambda: print("for good:", lifetimes.is_for_good))
     raise serve.StopAsked
 serve.start_branch = stop_asked
