@@ -10,6 +10,7 @@ from typing import Any
 import falcon
 import msgspec
 
+from cyme.api.history.task_filters import TaskFilterParameters
 from cyme.api.operations import ApiRequest, Operation, Route, operation
 from cyme.http.problems import MEDIA_TYPE as PROBLEM_TYPE
 from cyme.http.problems import Problem
@@ -18,6 +19,10 @@ from cyme.version import __version__
 _RELEASED_NAMES = {
     "WorkerListParameters.details": "ListParameters.details",
     "TimedStopParameters.stop_timeout": "StopParameters.stop_timeout",
+    **{
+        f"StateCountParameters.{name}": f"TaskFilterParameters.{name}"
+        for name in TaskFilterParameters.__struct_fields__
+    },
 }
 _NAME_IN_PATH = re.compile(r"{(\w+)(?::\w+)?}")
 _FORM = "application/x-www-form-urlencoded"

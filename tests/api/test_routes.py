@@ -171,3 +171,8 @@ def test_the_time_limit_of_a_stop_keeps_the_name_that_was_released(client):
 def test_the_details_of_a_list_keep_the_name_that_was_released(client, path):
     listing = client.get("/openapi.json").json["paths"][path]["get"]
     assert {"$ref": "#/components/parameters/ListParameters.details"} in listing["parameters"]
+
+
+def test_the_counts_of_states_keep_the_released_names_of_their_filters(client):
+    counts = client.get("/openapi.json").json["paths"]["/cluster/tasks/states/"]["get"]
+    assert {"$ref": "#/components/parameters/TaskFilterParameters.app"} in counts["parameters"]
