@@ -133,7 +133,7 @@ def test_a_task_sends_its_follow_ups():
         (TaskCode(added_retries=1), ["retried KeyError", "failed KeyError"]),
         (TaskCode(signature=1), ["failed TypeError"]),
         (TaskCode(discard=Discard.EXPIRED), ["revoked TaskRevokedError"]),
-        (TaskCode(discard=Discard.IGNORED), []),
+        (TaskCode(discard=Discard.IGNORED), ["unknown it has raised Ignore"]),
     ],
 )
 def test_the_code_changes_how_a_run_ends(task, ends):

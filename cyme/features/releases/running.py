@@ -12,6 +12,7 @@ from cyme.features.releases.rules.hangs import HUNG_S, TaskRun
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.clock import Clock
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
@@ -24,6 +25,8 @@ RUNNING_TIMEOUT_S: Final = 1.5
 #: The timeout for a worker to confirm that tasks hang, in seconds.
 CONFIRM_TIMEOUT_S = 6.0
 
+_SILENT_ENDS: Final = frozenset({WhyUnknown.SILENT, WhyUnknown.IGNORED, WhyUnknown.FOLLOWED})
+
 
 def running_tasks(reports: TaskReports, wanted: TaskFilter, now: float) -> list[TaskSighting]:
     if wanted.instances == () or wanted.workers == ():
@@ -34,6 +37,13 @@ def running_tasks(reports: TaskReports, wanted: TaskFilter, now: float) -> list[
         return tasks
     long = replace(latest, until=min(tasks[-1].at, now - HUNG_S))
     return tasks + reports.recent(long, timeout_s=RUNNING_TIMEOUT_S)
+
+
+def ended_silently(reports: TaskReports, wanted: TaskFilter) -> set[str]:
+    """Return the names of the tasks that a running worker has ended without an event."""
+    unknown = replace(wanted, states=(TaskState.UNKNOWN,), limit=RUNNING_MAX)
+    tasks = reports.recent(unknown, timeout_s=RUNNING_TIMEOUT_S)
+    return {each.name for each in tasks if each.exception in _SILENT_ENDS}
 
 
 def run_of(task: TaskSighting, worker: str, now: float, *, since: float = -inf) -> TaskRun:

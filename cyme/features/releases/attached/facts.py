@@ -31,6 +31,7 @@ from cyme.features.releases.rules.task_sides import EARLIER_S
 from cyme.features.releases.running import (
     CONFIRM_TIMEOUT_S,
     RUNNING_MAX,
+    ended_silently,
     run_of,
     running_tasks,
     tasks_hang,
@@ -184,9 +185,13 @@ class AttachedFacts(UseCases):
             known_to_end=memory.known_to_end,
         )
         if work.slow_tasks():
+            nodes = tuple(each.node for each in new[-NODES_MAX:])
+            of_trial = TaskFilter(apps=(app,), workers=nodes, since=trial.began_at)
+            memory.known_to_end.update(ended_silently(self._task_reports, of_trial))
             old = self._old_workers(app, trial, workers)
             beside = self._running(app, trial, old, all_running)
-            work = replace(work, beside=[run_of(each, title, now) for each in beside])
+            runs_beside = [run_of(each, title, now) for each in beside]
+            work = replace(work, beside=runs_beside, known_to_end=memory.known_to_end)
 
         runs = replace(runs, names={each.name for each in work.tasks if each.old})
         sides = Sides(
