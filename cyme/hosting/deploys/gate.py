@@ -183,6 +183,8 @@ class Gate(UseCases):
         with suppress(CymeError):
             seen = self._task_reports.find(task_id)
             state = TaskState(seen.state)
+            if state is TaskState.UNKNOWN:  # its result may tell, or else another gate
+                state = TaskState.STARTED
             if state.is_final:
                 return state, seen.exception or ""
         with suppress(CymeError):

@@ -15,7 +15,9 @@ from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import BrokerOptions, ReleaseState
 from cyme.models.releases import COMPARISON, OPEN, CodeLocation, RolloutOptions
+from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import Unmasked
@@ -360,6 +362,18 @@ def test_a_gate_is_repeated_if_its_broker_was_down(shop, monkeypatch):
     monkeypatch.setattr(house.tasks, "send_by_application", send)
     monkeypatch.setattr(house.service.task_reports, "find", find)
     assert (shop.end().state, len(sent)) == ("done", 2)
+
+
+def test_a_gate_whose_end_was_missed_is_judged_by_its_result(shop, monkeypatch):
+    monkeypatch.setattr(gate, "GATE_POLL_S", 0.001)
+    shop.deploy("v2", gate="selftest")
+    house = shop.town[f"b{shop.until(ReleaseState.FIRST).first[1]}"]
+    missed = TaskSighting(uuid="gate", state="UNKNOWN", exception=WhyUnknown.UNHEARD)
+    stored = TaskOutcome(state=TaskState.SUCCESS)
+    monkeypatch.setattr(house.tasks, "send_by_application", lambda *_, **__: None)
+    monkeypatch.setattr(house.service.task_reports, "find", lambda _: missed)
+    monkeypatch.setattr(house.service.tasks, "outcome", lambda *_, **__: stored)
+    assert shop.end().state == "done"
 
 
 @pytest.mark.parametrize(("accepted", "state"), [("own_json", "first"), ("pickle", "failed")])
