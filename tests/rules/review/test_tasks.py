@@ -35,7 +35,9 @@ def test_a_setting_alone_and_one_loss_of_a_short_task_are_no_item():
 
 
 def test_runs_without_an_end_are_only_likely_losses():
-    assert not of(Check.EARLY_ACK, task(Past().runs(1), unended=2)).is_certain
+    item = of(Check.EARLY_ACK, task(Past().runs(1), unended=2))
+    assert not item.is_certain
+    assert "have not reported the end of 2 of its runs" in item.evidence[0]
 
 
 def test_runs_that_outlast_the_stop_of_their_instance():

@@ -27,7 +27,9 @@ def lost_at_stops(facts: ReviewFacts, task: ReviewedTask) -> Statement:
     lost = known + task.unended
     if lost >= (1 if task.longest_s > SHORTEST_STOP_S else LOSSES_MIN):
         span = duration(facts.now - task.account.periods[0].first_at)
-        seen = f"Workers that ended have lost {lost} of its runs in the last {span}."
+        seen = f"Workers that ended have lost {known} of its runs in the last {span}."
+        if not known:
+            seen = f"Workers have shut down, and have not reported the end of {lost} of its runs."
         distance = "Each stop of a worker can lose more."
         return _item(task, seen, distance, lost, is_certain=known > 0)
     for worker in workers:

@@ -26,7 +26,9 @@ from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.monitoring.workflows import WorkflowTask
 from cyme.values import replace
 
-_FOR_GOOD = "Nothing was sent. Send the workflow again from the application."
+_FOR_GOOD = (
+    "Nothing was sent. Check which steps have run, and send only the others from the application."
+)
 _FOR_NOW = "Nothing was sent. Continue when its running tasks have ended."
 
 
@@ -146,7 +148,7 @@ def _nothing_failed(shape: Shape) -> Conflict:
     if _awaited(shape):
         reason += (
             " A chord's callback is still to come. If 'cyme why' reports the chord as stuck, "
-            "send the chord again: no message with its callback is left."
+            "send only the callback from the application: no message with it is left."
         )
     return Conflict(reason)
 
