@@ -66,6 +66,7 @@ class Arrivals(Struct):
         heard_at: When any event last arrived.
         online_at: When it last came online without having run a task.
         beat: The count of the last heartbeat, and ``starts`` then.
+        first_beat: The count of the first heartbeat of its process, and when that arrived.
     """
 
     starts: int = 0
@@ -74,6 +75,7 @@ class Arrivals(Struct):
     heard_at: float = -inf
     online_at: float = -inf
     beat: tuple[int, int] = (0, 0)
+    first_beat: tuple[int, float] | None = None
 
 
 class Answer(Struct, frozen=True):
@@ -125,11 +127,12 @@ class CountedWorker(Struct):
     def take_heartbeat(self, event: WorkerEvent, count: int, now: float) -> None:
         starts = self.arrivals.starts
         earlier_count, earlier_starts = self.arrivals.beat
-        self.arrivals.beat = count, starts
         if event.is_start and not count:
             self.arrivals.online_at = now
         if count < earlier_count or (event.is_start and not count):
             self._restart()
+        self.arrivals.beat = count, starts
+        self.arrivals.first_beat = self.arrivals.first_beat or (count, now)
         if self.balance and self.answer and not self.answer.count.has_silent_tasks:
             # Celery reads the count before the clock, so another thread may slip in between.
             report = Report(
@@ -224,6 +227,7 @@ class CountedWorker(Struct):
     def _restart(self) -> None:
         """Begin again, because another process has the same name and pid, as in containers."""
         self.give_up()
+        self.note_unanswered_runs()
         self.balance = None
         self.sends_events = None
         self.answer = None
@@ -238,6 +242,15 @@ class CountedWorker(Struct):
             if pending.overdue:
                 self.losses.note_lost(self.balance.balanced_at - IN_FLIGHT_S, pending.at)
             self.balance.pending = None
+
+    def note_unanswered_runs(self) -> None:
+        """Record the tasks of a process that has ended before its events were switched on."""
+        arrivals = self.arrivals
+        if arrivals.first_beat and self.answer is None and self.sends_events is None:
+            count, since = arrivals.first_beat
+            if arrivals.beat[0] > count:
+                self.losses.note_off(since, arrivals.heard_at)
+        arrivals.first_beat = None
 
     def overdue(self, for_s: float, now: float) -> int:
         """Return how many starts have been overdue for some seconds."""

@@ -16,6 +16,9 @@ from cyme.monitoring.reconciliation.worker import CountedWorker, Sends, Shortfal
 #: A worker that has not reported for this many seconds will not make up for its deficit.
 VANISHED_S: Final = 180.0
 
+#: The start of a task that a heartbeat has counted arrives within this many seconds, or never.
+ENDED_S: Final = 10.0
+
 
 class Reconciliation:
     """The counts of one broker's workers. ``now`` is always in seconds since 1970 UTC."""
@@ -85,6 +88,8 @@ class Reconciliation:
         for worker in self._workers.values():
             if now - worker.reported_at > VANISHED_S:
                 worker.give_up()
+            if now - worker.arrivals.heard_at > ENDED_S:
+                worker.note_unanswered_runs()
         self._forget(now - WORKER_KEPT_S)
 
     # --- results --------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ from cyme.monitoring.reconciliation import workers as reconciled_workers
 from cyme.monitoring.reconciliation.balance import CONFIRM_S, DOUBT_S
 from cyme.monitoring.reconciliation.losses import OPEN_S, SILENT_OPEN_S
 from cyme.monitoring.reconciliation.worker import Sends, Shortfall
-from cyme.monitoring.reconciliation.workers import VANISHED_S, Reconciliation
+from cyme.monitoring.reconciliation.workers import ENDED_S, VANISHED_S, Reconciliation
 
 NODE = "w1@pod"
 
@@ -383,4 +383,29 @@ def test_an_answer_that_a_later_one_has_overtaken_is_no_restart():
     worker.answer(1)
     worker.accounts.take_answer(NODE, overtaken, Sends.FROM_START, worker.now)
     worker.deliver()
+    assert not worker.periods
+
+
+@pytest.mark.parametrize("is_followed", [False, True], ids=["gone", "followed with its pid"])
+def test_a_worker_that_ends_before_its_first_answer_leaves_a_period(worker, is_followed):
+    worker.beat(is_start=True)
+    worker.start(3, fate="vanish")
+    worker.beat(2)
+    worker.wait(1)
+    assert not worker.periods
+    if is_followed:
+        worker.restart()
+        worker.beat(is_start=True)
+    else:
+        worker.wait(ENDED_S)
+    assert worker.periods == [Span(100, 103 if is_followed else 102, Reason.EVENTS_OFF)]
+
+
+@pytest.mark.parametrize("tasks", [0, 3])
+def test_it_leaves_none_if_it_was_idle_or_heard(worker, tasks):
+    worker.start(5, fate="vanish")  # before the branch listened
+    worker.beat()
+    worker.start(tasks)
+    worker.beat(2)
+    worker.wait(2 * ENDED_S)
     assert not worker.periods
