@@ -137,6 +137,7 @@ class Outcomes:
             others were to follow, with the successes of their names by then, the newest last.
         failed: By id, the tasks that have failed and not run again, the newest last. Each has its
             name, the time of its failure, and the successes of its name by then.
+        unheard: By id, the tasks that have ended while their events did not arrive.
         began_at: When the first task was seen; None before.
         lost_at: When a task was last found lost, for the node name of each such worker.
         is_extended: Whether the references include the accounts.
@@ -147,6 +148,7 @@ class Outcomes:
         self.by_worker: Latest[tuple[str, str, str], WorkerRuns] = Latest(WORKERS_MAX)
         self.not_run: Latest[str, tuple[SeenTask, int]] = Latest(NOT_RUN_MAX)
         self.failed: Latest[str, tuple[str, float, int]] = Latest(FAILED_MAX)
+        self.unheard: Latest[str, SeenTask] = Latest(NOT_RUN_MAX)
         self.began_at: float | None = None
         self.lost_at: Latest[str, float] = Latest(WORKERS_MAX)
         self.is_extended = False
@@ -167,6 +169,8 @@ class Outcomes:
             self.not_run.pop(task.uuid, None)
         if self.failed and task.kind is not TaskEventKind.FAILED:
             self.failed.pop(task.uuid, None)
+        if task.exception == WhyUnknown.UNHEARD:
+            self.unheard[task.uuid] = task
         if task.exception or task.followers:
             is_refused = exception_class(task.exception) in REFUSALS
             is_broken = bool(task.followers) and task.kind is not TaskEventKind.SUCCEEDED

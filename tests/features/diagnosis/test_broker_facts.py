@@ -25,6 +25,7 @@ from cyme.models.limits import LimitUsage
 from cyme.models.running_workers import RunningWorker
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.values import replace
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
@@ -195,6 +196,17 @@ def test_a_cancelled_task_is_not_stranded(shop, finder):
     finder._worker_facts._cancelled = {"t1"}
     facts = finder.gather(shop.question(), timeout_s=60.0)
     assert ids(facts.stranded) == ["t2"]
+
+
+def test_deliveries_and_ends_that_no_event_explains_are_found(shop, gather):
+    old = DeliveredTask(uuid="kept", name="pay", queue="orders", delivered_at=NOW - 99)
+    stub(shop.inspections, "inspect", return_value=Inspection(unacknowledged=(old,)))
+    for queue in ("orders", "mail"):
+        shop.hear(queue, "received", queue=queue)
+        shop.hear(queue, "unknown", exception=WhyUnknown.UNHEARD)
+    assert ids(gather().unclaimed) == ["kept"]
+    assert ids(gather().unheard) == ["mail", "orders"]
+    assert ids(gather("mail").unheard) == ["mail"]
 
 
 def test_unmanaged_workers_of_the_queue_and_beats_on_this_machine_are_found(shop, gather):

@@ -1,5 +1,7 @@
 """Findings about one machine, and about the network between machines."""
 
+import pytest
+
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
@@ -8,7 +10,9 @@ from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.broker import REDIS
 from cyme.models.status import InstanceState
-from tests.rules.diagnosis.builders import supervised
+from cyme.values import replace
+from tests.rules.diagnosis import builders
+from tests.rules.diagnosis.builders import supervised, worker
 
 
 def own(cause, subject):
@@ -86,3 +90,16 @@ def test_workers_that_answer_on_another_server_are_named():
     facts = Facts(now=0.0, kind=REDIS, server="new", servers={"w1": "old", "w2": "new"})
     [found] = diagnose(facts).findings
     assert (found.cause, found.instances) == (Cause.BROKER_MOVED, ("w1",))
+
+
+@pytest.mark.parametrize("answers", [True, False])
+def test_a_worker_that_outlives_its_branch_is_not_down(answers):
+    orphan = worker("w2", answers=answers, state=InstanceState.UNKNOWN, lost_branch="b2")
+    cluster = ClusterFacts(
+        now=0.0,
+        branches=(BranchInfo(id="b2", state=BranchState.FAILED),),
+        instances=(replace(orphan, answer=None),),
+    )
+    found = with_cluster(diagnose(builders.facts(orphan, depth=0)), cluster).findings
+    down = set() if answers else {Cause.INSTANCE_NOT_RUNNING}
+    assert {each.cause for each in found} == {Cause.BRANCH_FAILED, *down}

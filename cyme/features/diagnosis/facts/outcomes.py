@@ -70,7 +70,6 @@ class OutcomeFactFinder(UseCases):
     ) -> Iterator[NameFacts]:
         """Yield the names of the tasks that concern a question."""
         now = self._clock.wall()
-        concerns = _filter(asked)
         locate = cache(self._telemetry.locate)
         received = _received_lately(asked, tasks)
         loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
@@ -81,7 +80,7 @@ class OutcomeFactFinder(UseCases):
         deployed = {app: _deployed(each) for app, each in latest_first.items()}
         for name, stats in outcomes.by_name.items():
             latest = stats.latest or stats.last
-            if latest is None or not concerns(asked.name_of(latest.worker), latest.queue):
+            if not (latest and asked.concerns_task(asked.name_of(latest.worker), latest.queue)):
                 continue
             app = locate(latest.worker_id).app or ""
             errors = self._telemetry.accounts.of(app, name)
@@ -119,7 +118,6 @@ class OutcomeFactFinder(UseCases):
         )
 
     def not_run(self, asked: Asked, outcomes: Outcomes) -> tuple[UnrunTask, ...]:
-        concerns = _filter(asked)
         telemetry = self._telemetry
 
         def app_of(task: UnrunTask) -> str:
@@ -139,7 +137,7 @@ class OutcomeFactFinder(UseCases):
                 is_usual=is_usual(app_of(each), each.name),
             )
             for each in unrun(outcomes, self._clock.wall(), asked.name_of)
-            if concerns(each.instance, each.queue)
+            if asked.concerns_task(each.instance, each.queue)
         )
 
     def extend(self, outcomes: Outcomes, apps: Collection[str]) -> None:
@@ -177,11 +175,10 @@ class OutcomeFactFinder(UseCases):
     ) -> Iterator[DoubledSchedule]:
         """Yield the periodic tasks of some apps that have more than one sender."""
         now = self._clock.wall()
-        concerns = _filter(asked)
         by_name: dict[str, list[SeenTask]] = {}
         own = self._application_runs.chosen_ids()  # they look like those of a beat
         for task in tasks:
-            if task.uuid not in own and concerns(asked.name_of(task.worker), task.queue):
+            if task.uuid not in own and asked.concerns_task(asked.name_of(task.worker), task.queue):
                 by_name.setdefault(task.name, []).append(task)
         schedules = (each for app in sorted(apps) for each in self._records.schedules_of(app))
         heard = (each for each in schedules if each.is_enabled and each.task in by_name)
@@ -281,14 +278,3 @@ def _runs_by_name(
             )
             runs.setdefault(name, []).append(on_worker)
     return runs
-
-
-def _filter(asked: Asked) -> Callable[[str, str], bool]:
-    """Return a predicate: whether a task's instance and queue concern the question."""
-
-    def concerns(instance: str, queue: str) -> bool:
-        if asked.queues is None:
-            return True
-        return queue in asked.queues if queue else asked.concerns(instance)
-
-    return concerns

@@ -78,6 +78,10 @@ class Asked(Struct, frozen=True, kw_only=True):
         """Return whether an instance should consume from a queue that the question is about."""
         return self.queues is None or self.includes_any(self.consumed_by(instance))
 
+    def concerns_task(self, instance: str, queue: str) -> bool:
+        """Return whether a task concerns the question: by its queue, or else by its instance."""
+        return self.includes_any([queue]) if queue else self.concerns(instance)
+
     def includes_any(self, queues: Iterable[str]) -> bool:
         """Return whether the question is about all queues, or about one of these."""
         return self.queues is None or not self.queues.isdisjoint(queues)

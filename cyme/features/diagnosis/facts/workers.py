@@ -111,11 +111,11 @@ class WorkerFactFinder(UseCases):
             asked, ended | {each.node for each in instances if each.name in stopped}
         )
         drops = [it for it in self._telemetry.drops(0.0) if it.broker in {ANY_BROKER, asked.key}]
-        unheard = [*drops, *self._event_facts.outages(asked)]
+        gaps = [*drops, *self._event_facts.outages(asked)]
         signs = Signs.of(watched, inspection.workers, tasks, by_node, now)
         by_app = self._by_app(asked.broker, watched)
         for of_app in by_app.values():
-            workers += watched_workers(of_app, signs, now, unheard, self._workers.coverage.traces)
+            workers += watched_workers(of_app, signs, now, gaps, self._workers.coverage.traces)
         shared = names_of_several(watched)
         workers = [
             replace(each, is_asked=each.instance not in unasked and each.instance not in shared)
@@ -125,7 +125,7 @@ class WorkerFactFinder(UseCases):
         name_of = asked.name_of
         left = {each.uuid: each for each in left_behind(watched, tasks, inspection, now)}
         listed = {it.uuid for each in inspection.workers.values() for it in each.tasks}
-        unlisted = (each for each in inspection.unacknowledged if each.uuid not in listed)
+        unlisted = [each for each in inspection.unacknowledged if each.uuid not in listed]
         stranded = seen.stranded(unlisted, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
@@ -155,6 +155,12 @@ class WorkerFactFinder(UseCases):
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
+            unclaimed=self._not_cancelled(seen.unclaimed(unlisted, tasks, now, returning)),
+            unheard=tuple(
+                each
+                for each in seen.unheard(ledger.outcomes, now, name_of)
+                if asked.concerns_task(each.instance, each.queue)
+            ),
             left=tuple(each for each in left.values() if asked.concerns(each.instance)),
             doubled_tasks=tuple(succeeded_again(tasks, ledger.workers(now), now, ledger.missed_at)),
             unreceived=tuple(

@@ -79,7 +79,8 @@ _UNSENT: Final = frozenset({Cause.SCHEDULE_NOT_SENT, Cause.SCHEDULE_LATE})
 
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
-    made = statements(CLUSTER_RULES, replace(facts, of_brokers=brokers.findings))
+    down = tuple(each for each in facts.instances if each.instance not in brokers.orphans)
+    made = statements(CLUSTER_RULES, replace(facts, instances=down, of_brokers=brokers.findings))
     findings = (*brokers.findings, *(each for each in made if isinstance(each, Finding)))
     gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",) if facts.silent else ()
     cluster = Diagnosis(findings=findings, unknown=gaps, is_whole=not gaps)

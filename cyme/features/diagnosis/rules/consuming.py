@@ -264,9 +264,11 @@ def strangers(facts: Facts) -> list[WorkerFacts]:
 def _no_watched_worker(case: Case) -> Finding | None:
     """Return the finding that tasks wait in a queue which no watched worker consumes from."""
     name = case.queue.name
-    if case.queue.consumers is None and strangers(case.facts):
-        return None
     own = [each for each in case.facts.workers if case.queue.app in {"", each.app}]
+    # A busy solo worker is silent, so a branch that has just begun to listen may not know it yet.
+    is_early = not own and case.facts.age(case.facts.missed_at) < SETTLED_S
+    if case.queue.consumers is None and (is_early or strangers(case.facts)):
+        return None
     alike = near(name, (queue for each in own if each.runs for queue in each.queues))
     seen = [f"{it.instance} {it.reason} ({duration(it.state_s)} ago)" for it in case.workers]
     seen += [f"workers consume from {each}" for each in alike[:1]]

@@ -127,6 +127,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     harm.dying_tasks,
     harm.lost_tasks,
     unreported.silent_ends,
+    unreported.unheard_ends,
     harm.cured_errors,
     harm.eventless_tasks,
     for_each_name(
@@ -139,6 +140,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     ),
     doubled_runs.doubled_tasks,
     watched.tasks_left_behind,
+    redelivery.unclaimed_tasks,
     workflows.stalled_workflows,
     workflows.pausing_workflows,
     piles.piling_names,
@@ -197,6 +199,7 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         is_whole=not (doubts or is_unchecked),
         late_steps_of=tuple(each.late_step_of for each in doubts if each.late_step_of),
         notes=tuple(each.text for each in notes),
+        orphans=tuple(it.instance for it in facts.workers if it.lost_branch and it.answer),
         basis=basis,
     )
 

@@ -235,6 +235,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         backlogs: The sum of both for each queue in which tasks wait.
         has_basis: Without this mark, Cyme 0.7 discards ``basis``.
         notes: Clauses about what is no finding, and is still worth knowing.
+        orphans: The instances whose workers have answered, although their branch has failed.
     """
 
     findings: tuple[Finding, ...] = ()
@@ -249,6 +250,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
     basis: Basis = Basis()
     has_basis: bool = True
     notes: tuple[str, ...] = ()
+    orphans: tuple[str, ...] = ()
 
     @property
     def waiting(self) -> int:
@@ -333,4 +335,5 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         backlogs=tuple(each for part in every for each in part.backlogs),
         basis=sum((part.basis for part in every), Basis()),
         notes=tuple(dict.fromkeys(text for part in every for text in part.notes)),
+        orphans=tuple(name for part in every for name in part.orphans),
     )

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import with_address
-from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, cases_of, names
 from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
+from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.rule import Note
+from cyme.features.settling.rules.processes import may_omit_waiting
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
@@ -275,3 +278,26 @@ def tasks_stranded(case: Case) -> Verdict:
         tasks=tuple(each.uuid for each in tasks),
         is_certain=not any(it.may_run and it.instance == instance for it in case.facts.left),
     )
+
+
+def unclaimed_tasks(facts: Facts) -> Iterator[Note]:
+    """Redis keeps tasks that no worker reports. Cyme has not seen the end of their worker."""
+    explained = {each.uuid for each in (*facts.stranded, *facts.left)}
+    for case in cases_of(facts) if facts.unclaimed else ():
+        tasks = [
+            each
+            for each in facts.unclaimed
+            if each.queue == case.queue.name and each.uuid not in explained
+        ]
+        if tasks and not any(_may_have(case, each) for each in tasks):
+            yield Note(
+                f"{facts.kind.name} keeps {counted(len(tasks), 'task')} of {case.queue.name} that "
+                f"no worker reports, such as {tasks[0].uuid} (the tasks of a worker that has ended "
+                "return only after the visibility_timeout)"
+            )
+
+
+def _may_have(case: Case, task: TroubledTask) -> bool:
+    """Return whether a worker of the queue may have a task that it has not listed."""
+    answers = (each.answer for each in case.running)
+    return bool(case.unmanaged) or any(not it or may_omit_waiting(it, task.name) for it in answers)

@@ -13,6 +13,7 @@ from cyme.features.settling.rules.deliveries import is_same_delivery
 from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind, unregistered_name
+from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.seen_task import SeenTask
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
@@ -110,6 +111,33 @@ def stranded(
     return list(
         ({task.uuid: in_trouble(task, now, name_of) for task in waiting} | delivered_by_id).values()
     )
+
+
+def unclaimed(
+    unlisted: Iterable[DeliveredTask],
+    tasks: Iterable[SeenTask],
+    now: float,
+    returning: Collection[str] = (),
+) -> list[TroubledTask]:
+    """Return the old deliveries that no worker has, neither by its answer nor by its events.
+
+    Args:
+        returning: The node names of the workers that shut down, and will return their tasks.
+    """
+    taken = {TaskEventKind.RECEIVED, TaskEventKind.STARTED}
+    held = {each.uuid for each in tasks if each.kind in taken or each.worker in returning}
+    return [
+        TroubledTask(uuid=each.uuid, name=each.name, queue=each.queue, at_s=now - each.delivered_at)
+        for each in unlisted
+        if each.uuid not in held and now - each.delivered_at >= UNRECEIVED_FROM_S
+    ]
+
+
+def unheard(outcomes: Outcomes, now: float, name_of: NameOf = instance_of) -> list[TroubledTask]:
+    """Return the tasks that have lately ended while their events did not arrive."""
+    # A later event may have replaced that state.
+    tasks = (it for it in outcomes.unheard.values() if it.exception == WhyUnknown.UNHEARD)
+    return [in_trouble(each, now, name_of) for each in tasks if now - each.at < LATELY_S]
 
 
 def lost(

@@ -30,7 +30,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Question
+from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Note, Question
 from cyme.models.running_workers import Deliveries
 from cyme.monitoring.baselines import FACTOR
 from cyme.monitoring.outcomes import CASUALTIES_MAX
@@ -300,6 +300,16 @@ def silent_ends(facts: Facts) -> Iterator[Fallback]:
             tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         )
         yield Fallback(finding, partial(_names_any_of, finding.tasks))
+
+
+def unheard_ends(facts: Facts) -> Iterator[Note]:
+    """Tasks have ended while Cyme did not hear their workers. Some may have died with those."""
+    if facts.unheard:
+        names = listed(sorted({each.name or "an unknown name" for each in facts.unheard}))
+        yield Note(
+            f"Cyme cannot tell how {counted(len(facts.unheard), 'task')} of {names} ended, because "
+            "it has missed events (see 'cyme get tasks --state UNKNOWN')"
+        )
 
 
 def _names_any_of(uuids: Collection[str], finding: Finding) -> bool:

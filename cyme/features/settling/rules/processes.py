@@ -87,11 +87,16 @@ def may_omit(answer: WorkerAnswer, task: SeenTask) -> bool:
     """Return whether a worker may have a task that its answer lacks."""
     if task.kind is STARTED:
         return Holding.ACTIVE in answer.missing or len(answer.active) >= TASKS_MAX
+    return may_omit_waiting(answer, task.name)
+
+
+def may_omit_waiting(answer: WorkerAnswer, name: str) -> bool:
+    """Return whether the answer of a worker may lack a task of some name that waits there."""
     if answer.missing:
         return True
     is_cut = len(answer.active) + answer.reserved + answer.scheduled > len(answer.tasks)
     # Celery lists no task that waits for a rate limit.
-    return is_cut or len(answer.tasks) >= TASKS_MAX or task.name in answer.rate_limits
+    return is_cut or len(answer.tasks) >= TASKS_MAX or name in answer.rate_limits
 
 
 def break_after(task: SeenTask, worker: WorkerRecord) -> Break | None:

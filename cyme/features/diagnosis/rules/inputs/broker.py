@@ -68,6 +68,8 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
         tasks: Tasks that were recently delivered more than once.
         lost: Tasks that ended with their worker after the last success of their name.
         stranded: Tasks that a worker had when it ended, and that Redis still assigns to it.
+        unclaimed: Tasks that Redis has delivered a while ago, and that no worker reports.
+        unheard: Tasks that have lately ended while their events did not arrive.
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
         longest_s: How long the longest of them ran lately, in seconds, by name.
@@ -122,6 +124,8 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
     tasks: tuple[TroubledTask, ...] = ()
     lost: tuple[TroubledTask, ...] = ()
     stranded: tuple[TroubledTask, ...] = ()
+    unclaimed: tuple[TroubledTask, ...] = ()
+    unheard: tuple[TroubledTask, ...] = ()
     left: tuple[LeftTask, ...] = ()
     doubled_tasks: tuple[DoubledTask, ...] = ()
     sizes: Mapping[str, int] = field(default_factory=dict)

@@ -1,0 +1,82 @@
+"""What a diagnosis says after a time in which the branch has not listened."""
+
+import pytest
+
+from cyme.features.diagnosis.rules import seen
+from cyme.features.diagnosis.rules.consuming import SETTLED_S
+from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.models.broker import RABBITMQ, REDIS
+from cyme.models.inspection import DeliveredTask
+from cyme.models.running_workers import RunningWorker
+from cyme.monitoring.attempts.states import WhyUnknown
+from tests.rules.diagnosis.builders import NOW, facts, troubled, worker
+from tests.rules.diagnosis.test_deviations import Broker
+from tests.rules.diagnosis.test_harm import ended
+
+
+def verdict(broker):
+    unheard = tuple(seen.unheard(broker.ledger.outcomes, broker.now))
+    return broker.diagnosis(unheard=unheard).verdict(has_muted=False)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["for a while", "until a late event"])
+def test_an_unheard_end_forbids_all_is_well(is_late):
+    broker = Broker().run("..")
+    ended(broker, "unknown", exception=WhyUnknown.PURGED)
+    assert verdict(broker).startswith("All is well")
+    uuid = ended(broker, "unknown", exception=WhyUnknown.UNHEARD)
+    assert verdict(broker).startswith("Nothing is stuck, but Cyme cannot tell how 1 task of mail")
+    if is_late:
+        broker.add_event("succeeded", uuid)
+    else:
+        broker.now += LATELY_S
+    assert verdict(broker).startswith("All is well")
+
+
+def test_a_delivery_is_unclaimed_if_it_is_old_and_no_event_places_it():
+    broker = Broker()
+    broker.add_event("received", "held")
+    broker.add_event("received", "returned")
+    broker.add_event("requeued", "returned")
+    ages_s = {"held": 99.0, "returned": 99.0, "unheard": 99.0, "new": 1.0}
+    deliveries = [
+        DeliveredTask(uuid=uuid, name="mail", queue="orders", delivered_at=broker.now - age_s)
+        for uuid, age_s in ages_s.items()
+    ]
+    found = seen.unclaimed(deliveries, broker.ledger.recents, broker.now)
+    assert [each.uuid for each in found] == ["returned", "unheard"]
+    found = seen.unclaimed(deliveries, broker.ledger.recents, broker.now, returning={"w1@b1"})
+    assert [each.uuid for each in found] == ["unheard"]
+
+
+def notes(*workers, queue="orders", **more):
+    unclaimed = (troubled(queue=queue),)
+    return diagnose(facts(*workers, depth=0, kind=REDIS, unclaimed=unclaimed, **more)).notes
+
+
+def test_tasks_that_were_stranded_before_the_branch_listened_are_a_note():
+    [note] = notes(worker())
+    assert note.startswith("Redis keeps 1 task of orders that no worker reports, such as t9")
+    assert not notes(worker(), queue="of another app")
+    assert not notes(worker(), stranded=(troubled(queue="orders"),))
+
+
+def test_they_are_none_while_a_worker_may_have_them():
+    assert not notes(worker(), worker("w2", answers=False))
+    assert not notes(worker(has={"rate_limits": {"mail": "1/m"}}))
+    stranger = RunningWorker(node="plain@h", queues=("orders",))
+    assert not notes(worker(), unmanaged=(stranger,))
+
+
+@pytest.mark.parametrize(
+    ("kind", "listened_s", "is_found"),
+    [(REDIS, SETTLED_S - 1, False), (REDIS, SETTLED_S, True), (RABBITMQ, 0.0, True)],
+)
+def test_a_new_leader_waits_for_silent_workers_unless_the_broker_counts_none(
+    kind, listened_s, is_found
+):
+    known = facts(kind=kind, watched_apps=frozenset({"shop"}), missed_at=NOW - listened_s)
+    diagnosis = diagnose(known)
+    assert [each.cause for each in diagnosis.findings] == [Cause.NO_CONSUMER] * is_found
+    assert not diagnosis.is_whole
