@@ -311,7 +311,7 @@ class QueueMonitor(PeriodicTask):
         by_node = self._by_node(key, queues)
         ledger = self._ledger(key)
         heard = {each.node for each in ledger.present_workers(self.clock.wall()) if each.is_heard}
-        counts = ledger.counters.received_by(by_node)
-        unplaced = ledger.unplaced()
+        counts = ledger.metrics.counters.received_by(by_node)
+        unplaced = ledger.metrics.unplaced()
         by_queue = consumption_of(queues.queues, by_node, counts, unplaced, heard)
         return {queue: replace(each, shed=ledger.shed) for queue, each in by_queue.items()}

@@ -2,18 +2,12 @@
 
 Laws:
 
-* no count is ever negative, even if events are reordered, duplicated or missing;
-* values that users choose (names of tasks, queues, workers, exceptions) are counted separately up
-  to a limit, and together as ``other`` beyond it;
-* a task's events are counted once its queue is known, or without a queue after
-  ``QUEUE_NAME_WAIT_S``. A count never moves from one queue to another.
+* no count is ever negative, even if events are reordered, duplicated or missing.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Mapping, Sequence
-from itertools import chain
 from typing import Final, NamedTuple
 
 from msgspec import structs
@@ -38,46 +32,22 @@ from cyme.models.task_events import (
 from cyme.monitoring.attempts.heard import Notice, Topic
 from cyme.monitoring.attempts.plain_broadcasts import PlainBroadcasts
 from cyme.monitoring.heard_workers import WORKERS_MAX, WorkerRecord, WorkerRecords
-from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.outcomes import Outcomes
-from cyme.monitoring.performance.counters import UsageCounters
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.reconciliation.workers import Reconciliation
 from cyme.monitoring.seen_task import SeenTask, alike
 from cyme.monitoring.successes import Success
-from cyme.monitoring.task_counts import OTHER, TaskCount, TaskCounts
+from cyme.monitoring.task_metrics import QUEUES_MAX, TaskMetrics
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
 from cyme.monitoring.worker_clocks import WorkerClocks
 from cyme.values import replace
 
-NAMES_MAX: Final = 200
-QUEUES_MAX: Final = 200
-EXCEPTIONS_MAX: Final = 50
 SENDS_MAX: Final = 10_000
 OWN_EVENTS_MAX: Final = 1_000
 
-#: Maximum number of histograms of one kind.
-RUNTIME_ROWS_MAX: Final = 1_000
-
-#: Seconds to wait for a task's sender to report its queue, and the maximum number of such tasks.
-QUEUE_NAME_WAIT_S: Final = 1.0
-UNPLACED_MAX: Final = 5_000
-
-UNKNOWN: Final = "unknown"
-
-#: The histogram buckets for run times, in seconds. They are those of celery-exporter, which are the
-#: defaults of prometheus_client.
-RUNTIME_BUCKETS_S: Final = (
-    *(0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75),
-    *(1.0, 2.5, 5.0, 7.5, 10.0),
-)
-
 #: A broker counts as busy for this many seconds after a retry.
 _RETRIED_S: Final = 60.0
-
-#: Histograms of durations, by task name and queue.
-Durations = dict[tuple[str, str], Histogram]
 
 
 class Send(NamedTuple):
@@ -97,7 +67,6 @@ class TaskLedger:
         ends_missed_at: The same for the events of the tasks in ``recents``.
         back_at: When the last interruption ended; ``inf`` during one, and ``-inf`` without any.
         outages: The interruptions.
-        waits: How long tasks waited from their sending or their ETA, if that is reported.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
         purged_at: When this branch last purged each queue.
@@ -114,10 +83,7 @@ class TaskLedger:
         self.outages: Outages = ()
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
-        self.counters = TaskCounts()
-        self.runtimes: Durations = {}
-        self.waits: Durations = {}
-        self.usage: dict[str, UsageCounters] = {}  # by name
+        self.metrics = TaskMetrics()
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
         self.sends: Latest[Send, float] = Latest(SENDS_MAX)
         self.own_events: Latest[tuple[str, str, str], int] = Latest(OWN_EVENTS_MAX)
@@ -126,11 +92,7 @@ class TaskLedger:
         self.broadcasts = PlainBroadcasts(self.clocks, WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
-        #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
-        #: worker only the sender reports it, and the worker's ``received`` often arrives first.
-        self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._workers = WorkerRecords()
-        self._labels: dict[str, dict[str, str]] = {}
         #: The queue of each worker that has only one. A plain worker reports no queue with a task.
         self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
         self._acks_late: Latest[str, Mapping[str, bool]] = Latest(WORKERS_MAX)
@@ -193,8 +155,7 @@ class TaskLedger:
             The updated task; None for a worker event or a duplicate.
         """
         self.events += 1
-        if self._unplaced:
-            self._count_unplaced(now)
+        self.metrics.count_overdue(now)
         if isinstance(event, WorkerEvent):
             self.clocks.note_worker(event, now)
             self._take_worker(event, now)
@@ -206,9 +167,9 @@ class TaskLedger:
             if event.kind is RECEIVED and not task.queue:
                 task.queue = self._only_queues.get(event.worker_id, "")
             if task.queue or event.kind is SENT:
-                self._count([task])
+                self.metrics.count([task])
             elif len(task.uncounted) == 1:
-                self._unplaced.append((now, task))
+                self.metrics.await_queue([task], now)
             self._series.note(event.kind, now)
             self.outcomes.take(task, event.kind, now, task.run_of(event))
             if event.kind is not SENT and event.kind not in CONCLUDED:
@@ -236,8 +197,7 @@ class TaskLedger:
     def take_successes(self, successes: Sequence[Success], now: float) -> list[SeenTask]:
         """Record all events of new tasks, with the same result as ``take`` for each."""
         self.events += sum(map(len, successes))
-        if self._unplaced:
-            self._count_unplaced(now)
+        self.metrics.count_overdue(now)
         tasks = [self.recents.take_success(events, now) for events in successes]
         for task in tasks:
             if not task.queue:
@@ -251,9 +211,9 @@ class TaskLedger:
             for task in some:
                 task.release = worker.release
             if first.queue:
-                self._count(some)
+                self.metrics.count(some)
             else:
-                self._unplaced.extend((now, task) for task in some)
+                self.metrics.await_queue(some, now)
             self.outcomes.take_successes(some, now)
         return tasks
 
@@ -272,66 +232,6 @@ class TaskLedger:
             self._record_inactive(task)
         return tasks
 
-    def _count_unplaced(self, now: float) -> None:
-        while self._unplaced:
-            since, late = self._unplaced[0]
-            # A clock that was set back must not prolong the wait.
-            if 0 <= now - since < QUEUE_NAME_WAIT_S and len(self._unplaced) <= UNPLACED_MAX:
-                break
-            self._unplaced.popleft()
-            self._count([late])
-
-    def _count(self, tasks: Sequence[SeenTask]) -> None:
-        """Count the uncounted events of tasks that are ``alike``."""
-        name = self._label("name", tasks[0].name or UNKNOWN, NAMES_MAX)
-        queue = self._label("queue", tasks[0].queue, QUEUES_MAX)
-        self._measure(tasks, name, queue)
-        counts: defaultdict[tuple[str, TaskEventKind, str], int] = defaultdict(int)
-        for task in tasks:
-            for event in task.uncounted:
-                counts[event.node, event.kind, event.exception] += 1
-            task.uncounted = ()
-        for (node, kind, exception), count in counts.items():
-            who = _sender(node) if kind is SENT else node
-            error = self._error_label(exception) if kind is FAILED else ""
-            self.counters.add((name, who, queue, kind, error), tasks[0].queue, count)
-
-    def _measure(self, tasks: Sequence[SeenTask], name: str, queue: str) -> None:
-        usages = []
-        runtimes_s = []
-        waits_s = []
-        for task in tasks:
-            for event in task.uncounted:
-                if event.usage is not None:
-                    usages.append(event.usage)
-                if event.kind is SUCCEEDED and event.runtime_s is not None:
-                    runtimes_s.append(event.runtime_s)
-                elif event.kind is STARTED and (due_at := task.times_of(event)[0]) is not None:
-                    # The clocks of the sender and the worker may differ.
-                    waits_s.append(max(0.0, event.at - due_at))
-                elif event.kind is SENT and task.started_at and _reveals_wait(task):
-                    waits_s.append(max(0.0, task.started_at - event.at))
-        if usages:
-            self._usage_of(name).add(usages)
-        _observe(self.runtimes, (name, queue), runtimes_s)
-        _observe(self.waits, (name, queue), waits_s)
-
-    def _error_label(self, exception: str) -> str:
-        return self._label("exception", exception_class(exception), EXCEPTIONS_MAX)
-
-    def _usage_of(self, name: str) -> UsageCounters:
-        if name not in self.usage and len(self.usage) >= NAMES_MAX:
-            name = OTHER
-        if name not in self.usage:
-            self.usage[name] = UsageCounters()
-        return self.usage[name]
-
-    def _label(self, kind: str, value: str, most: int) -> str:
-        values = self._labels.setdefault(kind, {})
-        if value in values or len(values) < most:
-            return values.setdefault(value, value)
-        return OTHER
-
     def _worker(self, event: TaskEvent | WorkerEvent, now: float) -> WorkerRecord:
         worker = self._workers.sender_of(event, now)
         if len(self._workers) > WORKERS_MAX:
@@ -341,7 +241,7 @@ class TaskLedger:
     def _forget_workers(self, workers: Sequence[WorkerRecord]) -> None:
         self._workers.forget(workers)
         known = self._workers.nodes()
-        self.counters.forget({each.node for each in workers} - known, known=known)
+        self.metrics.counters.forget({each.node for each in workers} - known, known=known)
 
     def _take_worker(self, event: WorkerEvent, now: float) -> None:
         if queue := event.sends_to:
@@ -370,7 +270,7 @@ class TaskLedger:
         worker = self._worker(event, now)
         worker.online = worker.sends_events = True
         if event.kind is FAILED:
-            worker.record_failure(self._error_label(event.exception))
+            worker.record_failure(self.metrics.error_label(event.exception))
         if not worker.has_consumed:
             is_refused = exception_class(event.exception) in REFUSALS
             worker.has_consumed = is_refused or bool(task.received_at or task.started_at)
@@ -412,12 +312,7 @@ class TaskLedger:
         if not old:
             return
         self._forget_workers(old)
-        self._labels = {}
-        counted = ((each.name, each.queue, each.exception) for each in self.counts())
-        timed = ((name, queue, "") for name, queue in (*self.runtimes, *self.waits))
-        for labels in {*counted, *timed}:
-            for kind, value in zip(("name", "queue", "exception"), labels, strict=True):
-                self._labels.setdefault(kind, {})[value] = value
+        self.metrics.free_labels()
 
     # --- results --------------------------------------------------------------------------------
 
@@ -459,18 +354,6 @@ class TaskLedger:
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
         return self._workers.run_tasks() or self._series.has_recent_endings(now) or any(retried)
 
-    def counts(self) -> list[TaskCount]:
-        return self.counters.by_name()
-
-    def unplaced(self) -> Mapping[str, int]:
-        """Return how many recently received tasks of each worker have no reported queue yet.
-
-        They are not counted yet. The keys are node names.
-        """
-        waiting = {task.uuid: task.uncounted for _, task in self._unplaced}
-        events = chain.from_iterable(waiting.values())
-        return Counter(each.node for each in events if each.kind is RECEIVED)
-
     def workers(self, now: float) -> list[WorkerRecord]:
         """Return the workers that sent an event within the last hour."""
         return self._workers.heard(now)
@@ -481,31 +364,3 @@ class TaskLedger:
         With ``since``, those that were seen from that moment on stay.
         """
         return self._workers.present(now, since)
-
-
-def _sender(node: str) -> str:
-    """Return the name that a ``sent`` event is counted by.
-
-    A sender that is not a worker is named ``gen<pid>@<host>``. Such names keep changing, so it is
-    counted by its host.
-    """
-    name, at, host = node.partition("@")
-    is_process = at and name.startswith("gen") and name[3:].isdecimal()
-    return host if is_process else node
-
-
-def _reveals_wait(task: SeenTask) -> bool:
-    """Return whether a late ``sent`` event belongs to a start that was counted without a wait."""
-    events = task.uncounted
-    is_sent_again = events[0].at > (task.started_at or 0.0) + QUEUE_NAME_WAIT_S
-    return len(events) == 1 and not (task.retries or task.has_eta or is_sent_again)
-
-
-def _observe(durations: Durations, key: tuple[str, str], took_s: Sequence[float]) -> None:
-    if not took_s:
-        return
-    if key not in durations and len(durations) >= RUNTIME_ROWS_MAX:
-        key = (OTHER, OTHER)
-    if key not in durations:
-        durations[key] = Histogram(RUNTIME_BUCKETS_S)
-    durations[key].observe(*took_s)

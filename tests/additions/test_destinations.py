@@ -117,7 +117,7 @@ def test_the_event_adds_no_task_and_no_worker_to_any_monitor(app, named):
     ledger.take(event, now)
     state.event({**events[0], "local_received": now})
     assert ledger.destinations == {"a": ("w1@b1", now)}
-    assert not any([len(ledger.recents), ledger.counts(), ledger.workers(now)])
+    assert not any([len(ledger.recents), ledger.metrics.counts(), ledger.workers(now)])
     assert not any([state.tasks, state.workers])
 
 

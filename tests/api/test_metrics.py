@@ -17,7 +17,8 @@ from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures, ScheduleMeasures
-from cyme.monitoring.task_stats import QUEUE_NAME_WAIT_S, TaskLedger
+from cyme.monitoring.task_metrics import QUEUE_NAME_WAIT_S
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.values import replace
 from tests.api.branch import TOKENS, client_of

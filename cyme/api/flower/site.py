@@ -23,7 +23,7 @@ from cyme.api.metering.collector import MetricsCollector
 from cyme.api.operations import ApiRequest, Route, routes_of
 from cyme.errors import NotAuthenticated
 from cyme.models.access import Caller, Role, require
-from cyme.monitoring.task_stats import RUNTIME_BUCKETS_S
+from cyme.monitoring.task_metrics import RUNTIME_BUCKETS_S
 from cyme.service.service import Service
 from cyme.values import replace
 

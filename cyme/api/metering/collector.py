@@ -28,7 +28,8 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import CONCLUDED, TaskEventKind
 from cyme.monitoring.histogram import Histogram
 from cyme.monitoring.measures import BranchMeasures
-from cyme.monitoring.task_stats import NAMES_MAX, TaskLedger
+from cyme.monitoring.task_metrics import NAMES_MAX
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
 from cyme.runtime.build import build_version
 from cyme.service.service import Service
@@ -302,7 +303,7 @@ def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:
 
 
 def _of_tasks(ledgers: Mapping[str, TaskLedger]) -> Iterator[Family]:
-    counts = [row for ledger in ledgers.values() for row in ledger.counts()]
+    counts = [row for ledger in ledgers.values() for row in ledger.metrics.counts()]
     together = len(counts) > TASK_ROWS_MAX
     rows: dict[TaskEventKind, Counter[tuple[object, ...]]] = {
         kind: Counter() for kind in _TASK_EVENTS
@@ -316,9 +317,9 @@ def _of_tasks(ledgers: Mapping[str, TaskLedger]) -> Iterator[Family]:
     for kind, metric in _TASK_EVENTS.items():
         yield _family(metric, rows[kind].items())
     all_ledgers = ledgers.values()
-    runtimes = chain.from_iterable(each.runtimes.items() for each in all_ledgers)
+    runtimes = chain.from_iterable(each.metrics.runtimes.items() for each in all_ledgers)
     yield _histogram("celery_task_runtime", runtimes)
-    waits = chain.from_iterable(each.waits.items() for each in all_ledgers)
+    waits = chain.from_iterable(each.metrics.waits.items() for each in all_ledgers)
     yield _histogram("celery_task_queue_wait_time", waits)
     for metric, counted in (
         ("cyme_task_events_total", "events"),
@@ -373,7 +374,9 @@ def _of_harm(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
 
 
 def _of_task_usage(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
-    rows = [((name,), counters) for each in ledgers for name, counters in each.usage.items()]
+    rows = [
+        ((name,), counters) for each in ledgers for name, counters in each.metrics.usage.items()
+    ]
     yield _histogram("cyme_task_cpu_seconds", [(at, each.cpu_s) for at, each in rows])
     peaks = [(at, each.peak_bytes) for at, each in rows if each.peak_bytes.up_to()[-1]]
     yield _histogram("cyme_task_peak_memory_bytes", peaks)

@@ -365,9 +365,9 @@ class UnmanagedWorkers(UseCases):
     def _follow_idle_queues(self, plan: BrokerPlan) -> None:
         """A plain worker drops a message that it cannot read, and sends no event for it."""
         roster = self._roster(plan)
-        ledger = self._ledger(plan)
-        events = Counter(ledger.unplaced())
-        events.update({node: each.events for node, each in ledger.counters.by_worker.items()})
+        metrics = self._ledger(plan).metrics
+        events = Counter(metrics.unplaced())
+        events.update({node: each.events for node, each in metrics.counters.by_worker.items()})
         idle = roster.note_work(self._heard(plan), events)
         with suppress(CymeError):  # the next survey asks again
             roster.note_passed(self._surveys.passed(plan.broker, idle), self._clock.wall())
@@ -377,8 +377,8 @@ class UnmanagedWorkers(UseCases):
         with suppress(CymeError):  # the next survey asks again
             if (delivered := self._surveys.deliveries(plan.broker)) is not None:
                 ledger = self._ledger(plan)
-                reported = ledger.counters.total(*_FIRST_REPORTS)
-                reported += sum(ledger.unplaced().values())
+                reported = ledger.metrics.counters.total(*_FIRST_REPORTS)
+                reported += sum(ledger.metrics.unplaced().values())
                 self._roster(plan).note_deliveries(delivered - reported, self._clock.wall())
 
     def _roster(self, plan: BrokerPlan) -> Roster:

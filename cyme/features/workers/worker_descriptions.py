@@ -158,7 +158,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
         return sorted(profile.running, key=lambda task: task.began_at or 0.0)
 
     def _sends_events(self, past: WorkerPast, profile: WorkerProfile) -> bool | None:
-        if past.node in self.ledger.counters.by_worker:
+        if past.node in self.ledger.metrics.counters.by_worker:
             return True
         if self.is_watched:
             return None  # its events were off only until the branch switched them on

@@ -105,7 +105,7 @@ def test_a_queued_url_is_seen_before_a_worker_takes_it(town):
         assert "hush" not in repr(sighting)
     listening, _ = collector(town)
     (ledger,) = listening.service.telemetry.collecting.ledgers().values()
-    assert {each.worker for each in ledger.counts()} == {"cyme@b1", "cyme@b2", "cyme@b3"}
+    assert {each.worker for each in ledger.metrics.counts()} == {"cyme@b1", "cyme@b2", "cyme@b3"}
     where = listening.service.telemetry.locate("cyme@b2")
     assert (where.branch, where.instance) == ("b2", None)
 
@@ -125,7 +125,7 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
     assert (sent.app, sent.instance) == ("shop", None)
     telemetry = listening.service.telemetry
     (ledger,) = telemetry.collecting.ledgers().values()
-    (sender,) = {each.worker for each in ledger.counts()} - {"cyme@b1"}
+    (sender,) = {each.worker for each in ledger.metrics.counts()} - {"cyme@b1"}
     assert telemetry.locate(sender) == WorkerLocation(branch=listening.records.branch_id)
 
 

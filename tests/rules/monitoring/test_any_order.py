@@ -115,7 +115,7 @@ def ledger_after(events, chance):
 def counts_of(ledger):
     totals = ledger.totals(9.0)
     active = {each.node: each.active for each in ledger.workers(9.0) if each.active}
-    return set(ledger.counts()), totals.succeeded, totals.failed, totals.retried, active
+    return set(ledger.metrics.counts()), totals.succeeded, totals.failed, totals.retried, active
 
 
 @pytest.mark.parametrize("skew_s", [0, 600])

@@ -77,7 +77,10 @@ def test_a_return_gives_its_reason_and_is_no_redelivery_of_a_reserved_task(reaso
 def test_what_was_concluded_is_counted_once():
     again = task_event("requeued", at=NOW + 9)
     ledger = ledger_of((0, task_event("started", queue="q", name="add")), (9, again), (9, again))
-    assert [(row.kind, row.count) for row in ledger.counts()] == [("started", 1), ("requeued", 1)]
+    assert [(row.kind, row.count) for row in ledger.metrics.counts()] == [
+        ("started", 1),
+        ("requeued", 1),
+    ]
 
 
 STEPS = {

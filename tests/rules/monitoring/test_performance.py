@@ -16,7 +16,8 @@ from cyme.monitoring.performance.runs import Run, Series, earlier_run, ended_run
 from cyme.monitoring.performance.summaries import added_summaries, bars_of, summary_of
 from cyme.monitoring.performance.worker_releases import last_two, release_of
 from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.task_stats import NAMES_MAX, TaskLedger
+from cyme.monitoring.task_metrics import NAMES_MAX
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.rules.releases.samples import deploy
@@ -236,7 +237,7 @@ def test_the_counters_leave_unknown_figures_out_and_are_bounded():
 
     for usage in (Usage(0.5, M, M), Usage(0.25, 0, 2 * M), Usage()):
         end("export", usage)
-    export = ledger.usage["export"]
+    export = ledger.metrics.usage["export"]
     assert (export.cpu_s.total, export.peak_bytes.up_to()[-1], export.kept_bytes) == (
         0.75,
         2,
@@ -244,4 +245,7 @@ def test_the_counters_leave_unknown_figures_out_and_are_bounded():
     )
     for number in range(NAMES_MAX + 5):
         end(f"n{number}", Usage(1.0))
-    assert (len(ledger.usage), ledger.usage["other"].kept_bytes) == (NAMES_MAX + 1, None)
+    assert (len(ledger.metrics.usage), ledger.metrics.usage["other"].kept_bytes) == (
+        NAMES_MAX + 1,
+        None,
+    )

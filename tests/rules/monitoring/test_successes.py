@@ -42,18 +42,18 @@ def state_after(events, *, is_joined):
     return (
         {each.uuid: asdict(each) | {"heard": 0, "is_joined": 0} for each in ledger.recents},
         sorted(arrivals),
-        set(ledger.counts()),
+        set(ledger.metrics.counts()),
         ledger.totals(20.0),
         ledger.workers(20.0),
         {name: (it.arrivals, it.succeeded, it.run_s, it.wait_s) for name, it in by_name.items()},
         dict(ledger.outcomes.by_worker),
         dict(ledger.outcomes.failed),
-        ledger.counters.by_worker,
-        {key: (it.up_to(), it.total) for key, it in ledger.runtimes.items()},
-        {key: (it.up_to(), it.total) for key, it in ledger.waits.items()},
+        ledger.metrics.counters.by_worker,
+        {key: (it.up_to(), it.total) for key, it in ledger.metrics.runtimes.items()},
+        {key: (it.up_to(), it.total) for key, it in ledger.metrics.waits.items()},
         {
             name: (it.cpu_s.up_to(), it.peak_bytes.up_to(), it.kept_bytes)
-            for name, it in ledger.usage.items()
+            for name, it in ledger.metrics.usage.items()
         },
     )
 

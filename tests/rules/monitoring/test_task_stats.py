@@ -3,9 +3,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.monitoring import recent_tasks, task_counts, task_stats
+from cyme.monitoring import recent_tasks, task_counts, task_metrics, task_stats
 from cyme.monitoring.task_counts import OTHER
-from cyme.monitoring.task_stats import QUEUE_NAME_WAIT_S, UNKNOWN, TaskLedger
+from cyme.monitoring.task_metrics import QUEUE_NAME_WAIT_S, UNKNOWN
+from cyme.monitoring.task_stats import TaskLedger
 
 NOW = 1_000_000.0
 
@@ -30,7 +31,7 @@ def settled(ledger, now=NOW):
 def counts(ledger):
     return {
         (each.name, each.worker, each.queue, each.kind, each.exception): each.count
-        for each in ledger.counts()
+        for each in ledger.metrics.counts()
     }
 
 
@@ -56,14 +57,14 @@ def test_a_worker_that_reports_a_task_before_its_sender_does_is_counted_with_its
         task_event("succeeded", at=NOW + 2, runtime_s=0.03),
     )
     assert counts(ledger) == {}
-    assert ledger.unplaced() == {"w1@b1": 1}
+    assert ledger.metrics.unplaced() == {"w1@b1": 1}
     ledger.take(task_event("sent", node="cyme@b1", name="add", queue="q"), NOW + 0.9)
     assert counts(settled(ledger, NOW + 9)) == {
         ("add", "cyme@b1", "q", "sent", ""): 1,
         ("add", "w1@b1", "q", "received", ""): 1,
         ("add", "w1@b1", "q", "succeeded", ""): 1,
     }
-    assert ledger.runtimes.keys() == {("add", "q")}
+    assert ledger.metrics.runtimes.keys() == {("add", "q")}
 
 
 def test_a_task_waits_from_being_sent_to_being_started():
@@ -75,7 +76,7 @@ def test_a_task_waits_from_being_sent_to_being_started():
         task_event("started", "late", at=NOW + 0.1, name="add", queue="q"),
         task_event("sent", "late", node="cyme@b1", name="add", queue="q"),
     )
-    waited = ledger.waits["add", "q"]
+    waited = ledger.metrics.waits["add", "q"]
     assert (waited.up_to()[-1], waited.total) == (3, pytest.approx(0.3))
 
 
@@ -83,7 +84,7 @@ def test_a_task_waits_from_being_sent_to_being_started():
 def test_the_queue_of_a_task_is_not_waited_for_for_ever(later_s):
     ledger = entered(task_event("received", "a", name="add"))
     ledger.take(task_event("received", "b", name="add", queue="q"), NOW + 0.5)
-    assert [row.queue for row in ledger.counts()] == ["q"]
+    assert [row.queue for row in ledger.metrics.counts()] == ["q"]
     ledger.take(task_event("started", "b", name="add"), NOW + later_s)
     ledger.take(task_event("sent", "a", node="s", name="add", queue="q"), NOW + later_s)
     assert counts(ledger) == {
@@ -99,10 +100,10 @@ def test_processes_that_send_are_counted_by_their_host():
     ledger = entered(
         *(task_event("sent", node, node=node, name="add", queue="q") for node in nodes)
     )
-    assert {row.worker: row.count for row in ledger.counts()} == (
+    assert {row.worker: row.count for row in ledger.metrics.counts()} == (
         {"web": 2, "gen@web": 1, "genie@web": 1, "gen19": 1, "w1@b1": 1}
     )
-    (row,) = settled(entered(task_event("started", node="gen17@web"))).counts()
+    (row,) = settled(entered(task_event("started", node="gen17@web"))).metrics.counts()
     assert row.worker == "gen17@web", "it is a worker of that name"
 
 
@@ -129,7 +130,7 @@ def test_runtimes_are_counted_by_how_long_they_were_at_most():
     ledger = entered(
         *(task_event("succeeded", str(each), name="add", runtime_s=each) for each in runtimes)
     )
-    ran = settled(ledger).runtimes["add", ""]
+    ran = settled(ledger).metrics.runtimes["add", ""]
     assert ran.total == pytest.approx(sum(runtimes))
     up_to = dict(zip((*ran.bounds, float("inf")), ran.up_to(), strict=True))
     assert [up_to[each] for each in (0.005, 0.01, 7.5, 10.0, float("inf"))] == [2, 3, 3, 4, 5]
@@ -197,7 +198,7 @@ def test_a_worker_that_was_silent_for_an_hour_is_forgotten_with_its_counts():
     )
     ledger.take(task_event("succeeded", "c", node="w2@b1", name="new", queue="q"), NOW + 3000)
     ledger.forget(NOW + 3000)
-    assert len(ledger.counts()) == 3
+    assert len(ledger.metrics.counts()) == 3
     ledger.forget(NOW + 4000)
     assert list(counts(ledger)) == [("new", "w2@b1", "q", "succeeded", "")]
     assert [each.node for each in ledger.workers(NOW + 4000)] == ["w2@b1"]
@@ -208,9 +209,9 @@ def test_a_worker_that_was_silent_for_an_hour_is_forgotten_with_its_counts():
 
 @pytest.mark.parametrize("kind", ["name", "queue", "exception"])
 def test_what_users_choose_is_counted_by_itself_up_to_a_bound(kind, monkeypatch):
-    monkeypatch.setattr(task_stats, f"{kind.upper()}S_MAX", 3)
+    monkeypatch.setattr(task_metrics, f"{kind.upper()}S_MAX", 3)
     ledger = entered(*(task_event("failed", f"u{n}", **{kind: f"x{n}"}) for n in range(9)))
-    rows = {getattr(each, kind): each.count for each in settled(ledger).counts()}
+    rows = {getattr(each, kind): each.count for each in settled(ledger).metrics.counts()}
     assert rows == {"x0": 1, "x1": 1, "x2": 1, OTHER: 6}
 
 
@@ -222,18 +223,18 @@ def test_departed_workers_displace_neither_a_live_worker_nor_a_count():
     ledger.take(task_event("received", "v", node="new@b1", name="add", queue="q"), NOW + 2)
 
     up = [each.node for each in ledger.workers(NOW + 2) if each.is_up]
-    received = {each.worker: each.count for each in ledger.counters.received_by(up)}
+    received = {each.worker: each.count for each in ledger.metrics.counters.received_by(up)}
     assert received == {"w1@b1": 1, "new@b1": 1}
-    assert len(ledger.counters.by_worker) <= task_stats.WORKERS_MAX
+    assert len(ledger.metrics.counters.by_worker) <= task_stats.WORKERS_MAX
     ledger.forget(NOW + 9000)
     assert counts(ledger) == {("add", OTHER, "q", "received", ""): 2 * task_stats.WORKERS_MAX + 2}
 
 
 def test_the_receipts_of_a_worker_keep_a_queue_that_the_metrics_omit(monkeypatch):
-    monkeypatch.setattr(task_stats, "QUEUES_MAX", 1)
+    monkeypatch.setattr(task_metrics, "QUEUES_MAX", 1)
     monkeypatch.setattr(task_counts, "WORKER_QUEUES_MAX", 2)
     ledger = entered(*(task_event("received", queue, queue=queue) for queue in "abcd"))
-    received = ledger.counters.received_by(["w1@b1", "idle@b1"])
+    received = ledger.metrics.counters.received_by(["w1@b1", "idle@b1"])
     assert {each.queue: each.count for each in received} == {"a": 1, "b": 1, "": 2}
 
 
@@ -241,25 +242,28 @@ def test_the_total_of_receipts_does_not_fall_when_a_worker_is_forgotten():
     """A total that fell would look like messages that workers have dropped."""
     ledger = entered(task_event("received", queue="q"), task_event("started"))
     ledger.forget(NOW + 9000)
-    assert (ledger.counts(), ledger.counters.total(TaskEventKind.RECEIVED)) == ([], 1)
+    assert (ledger.metrics.counts(), ledger.metrics.counters.total(TaskEventKind.RECEIVED)) == (
+        [],
+        1,
+    )
 
 
 def test_there_are_no_more_counters_than_the_bound(monkeypatch):
     monkeypatch.setattr(task_counts, "ROWS_MAX", 4)
-    monkeypatch.setattr(task_stats, "RUNTIME_ROWS_MAX", 2)
+    monkeypatch.setattr(task_metrics, "RUNTIME_ROWS_MAX", 2)
     ledger = TaskLedger()
     for number in range(100):
         kind = TaskEventKind.FAILED if number % 2 else TaskEventKind.SUCCEEDED
         name = f"n{number}"
         ledger.take(task_event(kind, name, name=name, exception="E()", runtime_s=1.0), NOW)
-    assert len(settled(ledger).counts()) == 6
-    assert len(ledger.runtimes) == 3
-    assert sum(each.count for each in ledger.counts()) == 100
+    assert len(settled(ledger).metrics.counts()) == 6
+    assert len(ledger.metrics.runtimes) == 3
+    assert sum(each.count for each in ledger.metrics.counts()) == 100
     assert (OTHER, OTHER, OTHER, "failed", OTHER) in counts(ledger)
 
 
 def test_no_more_tasks_wait_for_their_queues_than_the_bound(monkeypatch):
-    monkeypatch.setattr(task_stats, "UNPLACED_MAX", 3)
+    monkeypatch.setattr(task_metrics, "UNPLACED_MAX", 3)
     ledger = entered(*(task_event("received", f"u{number}", name="add") for number in range(10)))
     assert counts(ledger) == {("add", "w1@b1", "", "received", ""): 6}
 
@@ -298,10 +302,11 @@ def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded
     came = [(event, NOW + when) for event, when, times in arrivals for _ in range(times)]
     chance.shuffle(came)
     with pytest.MonkeyPatch.context() as patched:
-        for bound in ("NAMES_MAX", "QUEUES_MAX", "EXCEPTIONS_MAX", "WORKERS_MAX"):
-            patched.setattr(task_stats, bound, 2)
+        for bound in ("NAMES_MAX", "QUEUES_MAX", "EXCEPTIONS_MAX"):
+            patched.setattr(task_metrics, bound, 2)
+        patched.setattr(task_stats, "WORKERS_MAX", 2)
         patched.setattr(task_counts, "ROWS_MAX", 8)
-        patched.setattr(task_stats, "UNPLACED_MAX", 3)
+        patched.setattr(task_metrics, "UNPLACED_MAX", 3)
         patched.setattr(recent_tasks, "OPEN_MAX", 3)
         patched.setattr(recent_tasks, "ENDED_MAX", 2)
         ledger = TaskLedger()
@@ -314,13 +319,13 @@ def test_whatever_comes_in_whatever_order_nothing_is_negative_and_all_is_bounded
                 ledger.forget(now)
     settled(ledger, NOW + 9000)
     actions = sum(isinstance(event, TaskEvent) for event, _ in came)
-    assert len(ledger.counts()) <= 8 + 2 * len(TaskEventKind)
-    assert all(each.count > 0 for each in ledger.counts())
-    assert sum(each.count for each in ledger.counts()) <= actions
+    assert len(ledger.metrics.counts()) <= 8 + 2 * len(TaskEventKind)
+    assert all(each.count > 0 for each in ledger.metrics.counts())
+    assert sum(each.count for each in ledger.metrics.counts()) <= actions
     totals = ledger.totals(NOW)
     assert min(totals.succeeded, totals.failed, totals.retried, totals.rate) >= 0
     assert totals.events == len(came) + 1
-    assert all(each.up_to()[-1] > 0 for each in ledger.runtimes.values())
+    assert all(each.up_to()[-1] > 0 for each in ledger.metrics.runtimes.values())
 
 
 def test_a_task_has_the_release_of_its_worker_at_that_time():

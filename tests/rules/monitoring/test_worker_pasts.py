@@ -5,7 +5,7 @@ import pytest
 from cyme.models.inspection import OutboxReport, OwnCount
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import OwnState, Statement, WorkerEvent
-from cyme.monitoring import task_stats
+from cyme.monitoring import task_metrics
 from cyme.monitoring.heard_workers import WorkerRecord
 from cyme.monitoring.reconciliation.worker import Sends
 from cyme.monitoring.reconciliation.workers import Reconciliation
@@ -41,11 +41,11 @@ def test_a_late_event_of_a_running_task_does_not_begin_it_again():
 
 def test_a_task_that_has_not_run_has_no_histograms():
     ledger = entered(task_event("sent", name="add", queue="q"))
-    assert (ledger.runtimes, ledger.waits) == ({}, {})
+    assert (ledger.metrics.runtimes, ledger.metrics.waits) == ({}, {})
 
 
 def test_a_name_keeps_its_place_while_no_worker_is_forgotten(monkeypatch):
-    monkeypatch.setattr(task_stats, "EXCEPTIONS_MAX", 1)
+    monkeypatch.setattr(task_metrics, "EXCEPTIONS_MAX", 1)
     ledger = entered(task_event("failed", exception="KeyError()"))
     ledger.forget(NOW)
     ledger.take(task_event("failed", "v", exception="OSError()"), NOW)
