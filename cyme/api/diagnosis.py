@@ -122,7 +122,8 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
     A finding that a mute covers is in ``muted``, and not in ``findings``. ``warnings`` has a clause
     for each token in use that expires within a week. ``fleet_file`` has the differences from the
-    file of ``--apply``.
+    file of ``--apply``. For a task's id, ``task_state`` says where that task is, unless a finding
+    names it.
     """
 
     stuck: bool
@@ -140,6 +141,7 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     as_of: datetime
     warnings: Sequence[str]
     fleet_file: Sequence[FileNoteReply]
+    task_state: str
 
 
 class TaskNowReply(Figures, frozen=True, kw_only=True):

@@ -31,7 +31,8 @@ class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     the vitals have these. ``problems`` has all that is wrong, in sentences. A worker without an
     instance has begun ``taken`` tasks, of which ``failed`` failed while Cyme listened. Another
     ``failed_earlier`` failed on the workers that had its name before. It reports its machine's
-    ``load``. The other fields mean the same as in ``GET /cluster/unmanaged-workers``.
+    ``load``. It is ``gone`` once it announces its shutdown, and may still run ``unfinished`` tasks.
+    The other fields mean the same as in ``GET /cluster/unmanaged-workers``.
     """
 
     release: str
@@ -44,6 +45,7 @@ class RunningWorkerReply(UnmanagedWorkerReply, frozen=True, kw_only=True):
     failed: int
     id: str
     failed_earlier: int
+    unfinished: int
 
 
 class WorkerGroupReply(msgspec.Struct, frozen=True, kw_only=True):

@@ -132,6 +132,7 @@ def make_duties(
         is_schedule_known=runs.is_known,
         of_parts=partial(_findings, base, service, scheduler, runs, hosting),
         has_checked=service.led_brokers.has_checked,
+        diagnosed_at=service.led_brokers.diagnosed_at,
     )
     watched = service.telemetry.watched_apps
     alerts = AlertMonitor(

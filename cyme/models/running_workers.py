@@ -178,6 +178,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         mixed_at: When such containers last ran two releases side by side; None if they have not.
         broker_faults: The additions that fail at the broker, as in ``WorkerAnswer``.
         failed_earlier: How many failed tasks in ``failures`` earlier workers of its name have run.
+        unfinished: In a list, how many tasks it may still run after it has announced its shutdown.
     """
 
     node: str
@@ -231,6 +232,7 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
     broker_faults: Mapping[str, str] = field(default_factory=dict)
     pauses_tasks: bool = False  # only a branch of 0.7 reads it
     failed_earlier: int = 0
+    unfinished: int = 0
 
     def in_brief(self) -> RunningWorker:
         """Return the worker as a list has it, without what only its event leader needs."""
@@ -359,6 +361,9 @@ class RunningWorker(Struct, frozen=True, kw_only=True):
         refusals = [name for name in by_count if name in REFUSALS]
         errors = [name for name in by_count if name not in REFUSALS]
         sentences = []
+        if self.unfinished:
+            tasks = counted(self.unfinished, "task")
+            sentences.append(f"It has begun to shut down, and has not reported the end of {tasks}.")
         if refusals:
             messages = counted(self.discarded, "message")
             sentences.append(f"It discarded {messages} ({_named(refusals)}).")

@@ -85,3 +85,10 @@ def test_a_verdict_with_a_reservation_does_not_repeat_that_nothing_is_stuck(cli,
     verdict = "Nothing is stuck, but 1 worker ended without a shutdown a moment ago."
     monkeypatch.setattr(Diagnosis, "verdict", lambda *_, **__: verdict)
     assert cli("why").lines == [verdict]
+
+
+def test_an_id_without_a_record_is_called_so_before_what_may_hold_it_up(cli, branch):
+    branch.queue_monitor.depths["orders"] = 5
+    lines = cli("why", TASK.replace("aa", "bb"), code=Exit.FAILED).lines
+    assert lines[0].startswith("Cyme has no record of it.")
+    assert lines[2].startswith("The only slot is busy")

@@ -64,6 +64,9 @@ def diagnose(session: Session, subject: str | None, app: str | None) -> Diagnosi
 
 
 def _diagnosis(session: Session, diagnosis: DiagnosisInfo, *, is_about_all: bool) -> Iterator[str]:
+    if diagnosis.task_state and diagnosis.task_state != diagnosis.summary:
+        yield one_line(diagnosis.task_state)
+        yield ""
     if not diagnosis.findings:
         paint = Paint.GOOD if diagnosis.is_whole else Paint.BUSY
         verdict = diagnosis.verdict if is_about_all and diagnosis.is_whole else None

@@ -90,13 +90,14 @@ def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
 
 
 def _running_workers(session: Session) -> list[RunningWorkerInfo]:
-    return [each for each in session.client.workers() if each.state != "gone"]
+    return [each for each in session.client.workers() if each.state != "gone" or each.unfinished]
 
 
 def _worker_row(worker: RunningWorkerInfo) -> WorkerRow:
     app = worker.app or worker.announced_app or ",".join(worker.apps)
     reason = " ".join(worker.problems)
-    return WorkerRow({**worker, "name": worker.node, "app": app, "reason": reason})
+    state = "stopping" if worker.unfinished else worker.state
+    return WorkerRow({**worker, "name": worker.node, "app": app, "state": state, "reason": reason})
 
 
 def _instance_rows(session: Session, workers: Mapping[str, RunningWorkerInfo]) -> list[WorkerRow]:

@@ -241,7 +241,8 @@ class DiagnosisInfo(TypedInfo):
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
     A finding that a mute covers is in ``muted``, and not in ``findings``. ``warnings`` has a clause
     for each token in use that expires within a week. ``fleet_file`` has the differences from the
-    file of ``--apply``.
+    file of ``--apply``. For a task's id, ``task_state`` says where that task is, unless a finding
+    names it.
     """
 
     stuck: bool
@@ -259,6 +260,7 @@ class DiagnosisInfo(TypedInfo):
     as_of: str
     warnings: Sequence[str]
     fleet_file: Sequence[FileNoteInfo]
+    task_state: str
 
 
 class ReviewItemInfo(TypedInfo):

@@ -151,7 +151,14 @@ class AlertMonitor(PeriodicTask):
         own = OwnFindings(self._sources, self._book)
         undelivered = (observed(Cause.ALERT_UNDELIVERED, *it) for it in self._targets.failures())
         findings = [*own.all(), *undelivered]
-        self._notify(self._book.see(findings, own.unseen, now=clock.monotonic(), wall=clock.wall()))
+        notices = self._book.see(
+            findings,
+            own.unseen,
+            now=clock.monotonic(),
+            wall=clock.wall(),
+            diagnosed_at=self._sources.diagnosed_at(),
+        )
+        self._notify(notices)
         unsent = (each for each in self.firing() if each.holds and each.id in self._kept_back)
         self._notify((AlertState.FIRING, alert) for alert in unsent if not alert.is_muted)
         left = list(self.copies.left_behind())

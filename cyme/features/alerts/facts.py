@@ -80,6 +80,7 @@ class AlertSources(Struct, frozen=True, kw_only=True):
         memory_growth_of: Describes a worker's memory growth; empty unless the growth is steady.
         of_parts: Returns the findings of the other parts of this branch, and of its diagnosis.
         has_checked: Returns whether the diagnosis has checked an app since this branch started.
+        diagnosed_at: Returns when the latest diagnosis of all brokers ended, in monotonic seconds.
     """
 
     records: RecordStore
@@ -97,6 +98,7 @@ class AlertSources(Struct, frozen=True, kw_only=True):
     memory_growth_of: Callable[[str], str]
     of_parts: Callable[[], Iterable[Finding]]
     has_checked: Callable[[str | None], bool]
+    diagnosed_at: Callable[[], float]
 
 
 def stable_key_of(sources: AlertSources, key: AlertKey, cluster: str) -> str:

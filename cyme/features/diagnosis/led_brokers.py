@@ -54,6 +54,7 @@ class LedBrokers(UseCases):
         self._open: dict[object, OpenFindings] = {}
         self._named_queues: set[str] = set()
         self._checked_at: dict[object, float] = {}  # see ``has_checked``; monotonic seconds
+        self._diagnosed_at = -inf
 
     def diagnose_all(self, *, is_thorough: bool) -> None:
         """Update the open findings of the brokers whose events this branch reads."""
@@ -65,6 +66,11 @@ class LedBrokers(UseCases):
             self._checked_at.pop(place, None)
         timeout_s = DIAGNOSIS_TIMEOUT_S + self._broker_facts.allowance_s(led)
         self.diagnose([replace(each, is_thorough=is_thorough) for each in led], "", timeout_s)
+        self._diagnosed_at = self._clock.monotonic()
+
+    def diagnosed_at(self) -> float:
+        """Return when ``diagnose_all`` last ended, in monotonic seconds."""
+        return self._diagnosed_at
 
     def open_findings(self) -> list[Finding]:
         """Return the open findings of those brokers, without a new diagnosis."""

@@ -33,7 +33,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.features.diagnosis.rules.scope import Scope
-from cyme.features.diagnosis.rules.task_states import over, unlocated
+from cyme.features.diagnosis.rules.task_states import about_task, over, unlocated
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
@@ -216,9 +216,9 @@ class Diagnoses(UseCases):
             seen = tasks[0] if tasks else None
             diagnosis = self._of_task(subject, seen, queues, deadline)
             lacking = sorted({*late, *(() if seen else self._subjects.absent_branches())})
-            if not lacking or (seen is not None and seen.state == TaskState.SUCCESS):
-                return diagnosis
-            return _without_records(diagnosis, lacking, is_located=bool(seen or queues))
+            if lacking and (seen is None or seen.state != TaskState.SUCCESS):
+                diagnosis = _without_records(diagnosis, lacking, is_located=bool(seen or queues))
+            return about_task(diagnosis, subject, seen.name if seen else "")
         left_s = self._deadlines.left_s(deadline)
         if queues or self._subjects.is_task_name(subject):
             return self._ask(self._subjects.wherever(queues), left_s)
@@ -240,7 +240,8 @@ class Diagnoses(UseCases):
                 diagnosis = self._ask(
                     self._subjects.wherever(queues, app), self._deadlines.left_s(deadline)
                 )
-                return replace(_only(diagnosis, lambda each: uuid in each.tasks), state=state)
+                naming = _only(diagnosis, lambda each: uuid in each.tasks)
+                return replace(naming, state=state, unknown=(), is_whole=True)
             if state := self._on_earlier_worker(seen):
                 return Diagnosis(state=state)
         diagnosis = self._ask(

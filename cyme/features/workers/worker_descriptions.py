@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cached_property, lru_cache
 from math import inf
@@ -19,7 +20,7 @@ from cyme.models.running_workers import (
     WorkerProfile,
     failed_in,
 )
-from cyme.models.task_events import Statement
+from cyme.models.task_events import STARTED, Statement
 from cyme.monitoring.roster import WorkerPast, listed_failures
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
@@ -58,12 +59,13 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
     awaits_load: bool
 
     def listed(self, pasts: Sequence[WorkerPast]) -> list[RunningWorker]:
-        """Describe workers for a list. One that has ended explains failed or lost tasks."""
+        """Describe workers for a list. One that has ended explains failed, lost or open tasks."""
         running = [each for each in pasts if not each.has_ended]
         failures = listed_failures(pasts, self.app_of)
         nodes = {each.node for each in running}  # a restart adds no row
         dead = {each.id for each in pasts if each.has_died_at_work and each.node not in nodes}
-        explaining = dead | failures.keys()
+        unfinished = self._unfinished(pasts)
+        explaining = dead | failures.keys() | unfinished.keys()
         ended = [each for each in pasts if each.has_ended and each.id in explaining]
         gone = sorted(ended, key=lambda each: each.seen_at)[-GONE_MAX:]
         if self.is_large:
@@ -71,7 +73,18 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
             running = [self._with_reported_tasks(it, by_node.get(it.node)) for it in running]
         pasts = sorted([*running, *gone], key=lambda each: each.id)
         workers = (self.of(each).in_brief() for each in pasts)
-        return [_as_heir(it, failures[it.id]) if it.id in failures else it for it in workers]
+        workers = (_as_heir(it, failures[it.id]) if it.id in failures else it for it in workers)
+        return [
+            replace(each, unfinished=unfinished[each.id]) if each.id in unfinished else each
+            for each in workers
+        ]
+
+    def _unfinished(self, pasts: Sequence[WorkerPast]) -> Counter[str]:
+        """Count the started tasks of each worker that has announced its shutdown."""
+        leaving = {each.id for each in pasts if each.left_at is not None}
+        held = self.ledger.recents.held() if leaving else ()
+        started = (each for each in held if each.kind is STARTED and not each.is_ignored)
+        return Counter(each.worker_id for each in started if each.worker_id in leaving)
 
     def of(self, past: WorkerPast) -> RunningWorker:
         """Describe a worker, as it last was if it has ended."""

@@ -100,10 +100,12 @@ def test_workers_are_listed_once_and_chosen_by_app_state_and_queue(names, answer
         {"node": "a@box", "state": "running", "apps": ["shop"], "queues": ["mails"]},
         {"node": "b@box", "state": "silent", "apps": ["blog"]},
         {"node": "c@box", "state": "gone", "apps": ["shop"]},
+        {"node": "d@box", "state": "gone", "apps": ["blog"], "unfinished": 2},
     ]
     answer(Client, "workers", [RunningWorkerInfo(each) for each in workers])
     assert names("workers -a shop") == ["w1", "a@box"]
     assert names("workers --state silent") == ["b@box"]
+    assert names("workers --state stopping") == ["d@box"]
     assert names("workers --queue mails") == ["a@box"]
 
 

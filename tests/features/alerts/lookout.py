@@ -87,6 +87,7 @@ class Lookout:
             thresholds=thresholds,
             of_parts=lambda: self.findings,
             has_checked=lambda _app: self.has_checked,
+            diagnosed_at=house.clock.monotonic,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
             memory_growth_of=lambda _instance: self.growth,
         )

@@ -45,6 +45,7 @@ def own(shop):
             memory_growth_of=lambda _instance: "",
             of_parts=tuple,
             has_checked=lambda _app: False,
+            diagnosed_at=shop.clock.monotonic,
         )
         return OwnFindings(
             sources, double(AlertBook, is_open=lambda _: is_open, is_resumed=lambda _: is_resumed)

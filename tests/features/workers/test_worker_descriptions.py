@@ -139,6 +139,17 @@ def test_a_dead_worker_is_listed_if_it_was_running_a_task(watched, kinds, is_lis
     assert [each.state for each in watched.listed().values()] == ["gone"] * is_listed
 
 
+def test_a_worker_that_shuts_down_is_listed_until_its_tasks_have_ended(watched):
+    watched.joins()
+    watched.listed()
+    watched.reports("started")
+    watched.leaves(NODE)
+    said = "It has begun to shut down, and has not reported the end of 1 task."
+    assert [(it.unfinished, it.problems) for it in watched.listed().values()] == [(1, (said,))]
+    watched.reports("succeeded")
+    assert not watched.listed()
+
+
 def test_the_leader_lists_more_workers_than_it_sends_to_another_branch(unwatched, monkeypatch):
     monkeypatch.setattr(unmanaged_workers, "SENT_MAX", 2)
     for node in ("a@pod", "b@pod", "c@pod"):

@@ -2,6 +2,7 @@ import pytest
 
 from cyme.features.alerts.rules import firing as rules
 from cyme.features.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
+from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.alerts import Alert, AlertKey, AlertKind
 from cyme.values import asdict, replace
 from tests.rules.diagnosis.from_alerts import findings_behind
@@ -187,3 +188,16 @@ def test_only_so_much_trouble_is_reported(looking, monkeypatch):
     keys = [replace(DISABLED, subject=f"w{n}") for n in range(3)]
     assert len(looking.see(*keys)) == 2
     looking.none_for(3, *keys)
+
+
+def test_a_finding_that_no_late_diagnosis_has_confirmed_fires_no_alert():
+    book = AlertBook("default", "b1")
+    nobody = Finding(cause=Cause.NO_CONSUMER, queue="mail", reason="No worker consumes.")
+
+    def states(now, diagnosed_at):
+        notices = book.see([nobody], Unseen, now=now, wall=WALL, diagnosed_at=diagnosed_at)
+        return [state for state, _ in notices]
+
+    assert states(now=0.0, diagnosed_at=0.0) == []
+    assert states(now=35.0, diagnosed_at=6.0) == []
+    assert states(now=40.0, diagnosed_at=36.0) == ["firing"]

@@ -218,7 +218,7 @@ def test_a_beginning_suggests_what_begins_so(wrong, meant):
     ("fields", "words"),
     [
         ({"state": "PENDING"}, "No worker has reported it."),
-        ({"state": "PENDING", "worker": "w1@a"}, "It has returned from w1@a to the broker"),
+        ({"state": "PENDING", "worker": "w1@a"}, "It goes back from w1@a to the broker"),
         ({"state": "PENDING", "worker": "w1@a", "exception": "?"}, "It has ended, or the broker"),
         ({"state": "RETRY", "worker": "w1@a"}, "It asked for a retry on w1@a 9 s ago"),
         ({"state": "STARTED", "worker": "w1@a"}, "w1@a started it 9 s ago. Cyme cannot tell"),

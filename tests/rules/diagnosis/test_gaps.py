@@ -6,10 +6,12 @@ from cyme.features.diagnosis.rules import seen
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.features.diagnosis.rules.inputs import QueueFacts
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DeliveredTask
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.attempts.states import WhyUnknown
+from cyme.values import replace
 from tests.rules.diagnosis.builders import NOW, facts, troubled, worker
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_harm import ended
@@ -45,13 +47,13 @@ def test_a_delivery_is_unclaimed_if_it_is_old_and_no_event_places_it():
         for uuid, age_s in ages_s.items()
     ]
     found = seen.unclaimed(deliveries, broker.ledger.recents, broker.now)
-    assert [each.uuid for each in found] == ["returned", "unheard"]
+    assert [(each.uuid, each.instance) for each in found] == [("returned", "w1"), ("unheard", "")]
     found = seen.unclaimed(deliveries, broker.ledger.recents, broker.now, returning={"w1@b1"})
     assert [each.uuid for each in found] == ["unheard"]
 
 
 def notes(*workers, queue="orders", **more):
-    unclaimed = (troubled(queue=queue),)
+    unclaimed = (troubled(queue=queue, instance=""),)
     return diagnose(facts(*workers, depth=0, kind=REDIS, unclaimed=unclaimed, **more)).notes
 
 
@@ -60,6 +62,15 @@ def test_tasks_that_were_stranded_before_the_branch_listened_are_a_note():
     assert note.startswith("Redis keeps 1 task of orders that no worker reports, such as t9")
     assert not notes(worker(), queue="of another app")
     assert not notes(worker(), stranded=(troubled(queue="orders"),))
+
+
+def test_tasks_that_a_running_worker_has_dropped_are_a_finding():
+    dropped = (troubled(queue="orders", at_s=600.0),)
+    [found] = diagnose(facts(worker(), depth=0, kind=REDIS, unclaimed=dropped)).findings
+    assert found.reason == (
+        "w1 left 1 task of orders unacknowledged; Redis delivers them again in 50 min."
+    )
+    assert (found.cause, found.queue, found.tasks) == (Cause.TASKS_STRANDED, "orders", ("t9",))
 
 
 def test_they_are_none_while_a_worker_may_have_them():
@@ -80,3 +91,10 @@ def test_a_new_leader_waits_for_silent_workers_unless_the_broker_counts_none(
     diagnosis = diagnose(known)
     assert [each.cause for each in diagnosis.findings] == [Cause.NO_CONSUMER] * is_found
     assert not diagnosis.is_whole
+
+
+@pytest.mark.parametrize(("apps", "app"), [({"shop"}, "shop"), ({"shop", "blog"}, "")])
+def test_a_queue_that_no_app_has_belongs_to_the_only_watched_one(apps, app):
+    stray = QueueFacts(name="mail", depth=3, consumers=0)
+    [found] = diagnose(replace(facts(watched_apps=frozenset(apps)), queues=(stray,))).findings
+    assert (found.cause, found.app) == (Cause.NO_CONSUMER, app)

@@ -67,7 +67,9 @@ export function openDiagnosis(/** @type {Context} */ context, subject) {
 
 function renderDiagnosis(/** @type {Schema.DiagnosisReply} */ diagnosis, /** @type {Context} */ context, done) {
   const { findings, muted = [], is_whole: isWhole, summary, ruled_out: ruledOut, unknown } = diagnosis;
+  const { task_state: taskState } = diagnosis;
   return [
+    taskState && taskState !== summary ? h("p", {}, taskState) : null,
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     muted.length > 0 && findingList(muted, context, done),
     textList("Could not be checked", unknown, true),

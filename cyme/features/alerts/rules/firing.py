@@ -7,6 +7,7 @@ Laws:
 
 * an alert fires once its finding has lasted for a delay, and is resolved once that has been gone
   for a delay. Each kind has its own delays;
+* a finding stays until the next diagnosis. So a long delay also needs a diagnosis near its end;
 * a finding that may pass by itself fires no alert, but keeps an open one open;
 * every resolved notice follows a firing notice with the same id;
 * a flapping finding is reported at growing intervals;
@@ -23,6 +24,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from hashlib import sha256
+from math import inf
 from typing import Final
 
 from msgspec import Struct
@@ -103,6 +105,9 @@ DELAYS: Final = {
     AlertKind.TASKS_NOT_RUN: (0.0, 10.0),
     AlertKind.TASKS_FAILING: (0.0, 35.0),
 }
+
+#: A diagnosis confirms a finding if it ends at most this many seconds before the delay does.
+_CONFIRMING_S: Final = 15.0
 
 
 #: A notification to send.
@@ -203,6 +208,7 @@ class AlertBook:
         *,
         now: float,
         wall: float,
+        diagnosed_at: float = inf,
     ) -> list[Notice]:
         """Update the alerts from the current findings, and return the notices to send.
 
@@ -210,13 +216,14 @@ class AlertBook:
             findings: All findings that this branch must report.
             unseen: Returns why a key is not among the findings.
             now: Monotonic seconds; ``wall`` is the same moment in seconds since 1970 UTC.
+            diagnosed_at: When the latest diagnosis of all brokers ended, in monotonic seconds.
         """
         met = {
             key: alike
             for key, alike in by_alert(findings).items()
             if self.is_open(key) or not all(each.may_pass for each in alike)
         }
-        fired = [self._is_met(key, alike, now, wall) for key, alike in met.items()]
+        fired = [self._is_met(key, alike, now, wall, diagnosed_at) for key, alike in met.items()]
         away = [key for key in self._known if key not in met]
         resolved = [self._is_not_met(key, unseen(key), now) for key in away]
         return [
@@ -225,7 +232,12 @@ class AlertBook:
         ]
 
     def _is_met(
-        self, key: AlertKey, findings: Sequence[Finding], now: float, wall: float
+        self,
+        key: AlertKey,
+        findings: Sequence[Finding],
+        now: float,
+        wall: float,
+        diagnosed_at: float,
     ) -> Alert | None:
         """Record the findings of an alert, and return it if it fires now."""
         entry = self._known.get(key)
@@ -243,7 +255,10 @@ class AlertBook:
             entry.is_resumed = False
             return entry.alert
         fires_after_s, _ = DELAYS[key.kind]
-        if entry.is_open or now - entry.met_since < fires_after_s:
+        known_until = now
+        if fires_after_s > _CONFIRMING_S and findings[0].observation is None:
+            known_until = min(now, diagnosed_at + _CONFIRMING_S)
+        if entry.is_open or known_until - entry.met_since < fires_after_s:
             return None
         entry.is_open = True
         entry.times += 1

@@ -155,7 +155,7 @@ class WorkerFactFinder(UseCases):
             tasks=self._not_cancelled(seen.troubled(tasks, now, name_of)),
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
-            unclaimed=self._not_cancelled(seen.unclaimed(unlisted, tasks, now, returning)),
+            unclaimed=self._not_cancelled(seen.unclaimed(unlisted, tasks, now, name_of, returning)),
             unheard=tuple(
                 each
                 for each in seen.unheard(ledger.outcomes, now, name_of)

@@ -278,9 +278,12 @@ def _no_watched_worker(case: Case) -> Finding | None:
         worker = max(able, key=lambda each: each.has_free_slot)
         remedy = replace(worker.remedy(RemedyAction.ADD_CONSUMER), queue=name)
         advice = f"That lasts until {worker.instance} restarts. {advice}"
+    # The app is part of an alert's key, and a queue without workers may lose its own.
+    apps = case.facts.watched_apps
+    only_app = min(apps) if len(apps) == 1 else ""
     return Finding(
         cause=Cause.NO_CONSUMER,
-        app=case.queue.sender,
+        app=case.queue.sender or only_app,
         reason=f"No worker consumes from {name}.",
         evidence=case.evidence(*seen),
         remedy=remedy,

@@ -235,6 +235,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         backlogs: The sum of both for each queue in which tasks wait.
         has_basis: Without this mark, Cyme 0.7 discards ``basis``.
         notes: Clauses about what is no finding, and is still worth knowing.
+        task_state: Where the task of a question is, unless a finding names that task.
         orphans: The instances whose workers have answered, although their branch has failed.
     """
 
@@ -250,6 +251,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
     basis: Basis = Basis()
     has_basis: bool = True
     notes: tuple[str, ...] = ()
+    task_state: str = ""
     orphans: tuple[str, ...] = ()
 
     @property

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from typing import Final
 
 from cyme.features.diagnosis.rules.brokers import with_address
-from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, cases_of, names
-from cyme.features.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
-from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, WorkerFacts
+from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Note
-from cyme.features.settling.rules.processes import may_omit_waiting
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
@@ -176,7 +173,7 @@ def task_ends_workers(case: Case) -> Verdict:
 
 
 def _set_aside(case: Case, task: TroubledTask) -> Finding:
-    left_s = max(0.0, _any_limit_s(case) - task.at_s)
+    left_s = max(0.0, any_limit_s(case) - task.at_s)
     return Finding(
         cause=Cause.TASK_ENDS_WORKERS,
         name=task.name,
@@ -197,7 +194,7 @@ def _set_aside(case: Case, task: TroubledTask) -> Finding:
     )
 
 
-def _any_limit_s(case: Case) -> float:
+def any_limit_s(case: Case) -> float:
     """Return the visibility timeout of the first worker that has answered."""
     limits = (_limit_s(case, each) for each in case.workers if each.answer)
     return next(limits, case.facts.kind.visibility_timeout_s or VISIBILITY_TIMEOUT_S)
@@ -243,61 +240,3 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )
-
-
-def tasks_stranded(case: Case) -> Verdict:
-    """A worker was killed, and Redis gives its tasks back only after a while."""
-    tasks = [
-        each
-        for each in case.facts.stranded
-        if each.queue == case.queue.name and each.deaths < DEATHS_MAX
-    ]
-    if not tasks:
-        return None
-    instance = tasks[0].instance
-    left_s = max(0.0, _any_limit_s(case) - max(each.at_s for each in tasks))
-    is_known = any(each.answer for each in case.workers)
-    when = f"in {duration(left_s)}" if is_known else "after the visibility timeout"
-    logs = Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,))
-    return Finding(
-        cause=Cause.TASKS_STRANDED,
-        reason=(
-            f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
-            f"unacknowledged; {case.facts.kind.name} delivers them again {when}."
-        ),
-        evidence=tuple(
-            Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
-            for each in tasks[:SHOWN_MAX]
-        ),
-        remedy=logs,
-        advice=(
-            "That delay is the application's visibility_timeout. You can shorten it, but not below "
-            "the longest task and countdown. Find out why the worker ended."
-        ),
-        instances=(instance,),
-        tasks=tuple(each.uuid for each in tasks),
-        is_certain=not any(it.may_run and it.instance == instance for it in case.facts.left),
-    )
-
-
-def unclaimed_tasks(facts: Facts) -> Iterator[Note]:
-    """Redis keeps tasks that no worker reports. Cyme has not seen the end of their worker."""
-    explained = {each.uuid for each in (*facts.stranded, *facts.left)}
-    for case in cases_of(facts) if facts.unclaimed else ():
-        tasks = [
-            each
-            for each in facts.unclaimed
-            if each.queue == case.queue.name and each.uuid not in explained
-        ]
-        if tasks and not any(_may_have(case, each) for each in tasks):
-            yield Note(
-                f"{facts.kind.name} keeps {counted(len(tasks), 'task')} of {case.queue.name} that "
-                f"no worker reports, such as {tasks[0].uuid} (the tasks of a worker that has ended "
-                "return only after the visibility_timeout)"
-            )
-
-
-def _may_have(case: Case, task: TroubledTask) -> bool:
-    """Return whether a worker of the queue may have a task that it has not listed."""
-    answers = (each.answer for each in case.running)
-    return bool(case.unmanaged) or any(not it or may_omit_waiting(it, task.name) for it in answers)

@@ -117,19 +117,32 @@ def unclaimed(
     unlisted: Iterable[DeliveredTask],
     tasks: Iterable[SeenTask],
     now: float,
+    name_of: NameOf = instance_of,
     returning: Collection[str] = (),
 ) -> list[TroubledTask]:
     """Return the old deliveries that no worker has, neither by its answer nor by its events.
 
+    A task has an ``instance`` if that worker is known to have had the same delivery.
+
     Args:
         returning: The node names of the workers that shut down, and will return their tasks.
     """
-    taken = {TaskEventKind.RECEIVED, TaskEventKind.STARTED}
-    held = {each.uuid for each in tasks if each.kind in taken or each.worker in returning}
+    old = {it.uuid: it for it in unlisted if now - it.delivered_at >= UNRECEIVED_FROM_S}
+    holders = {}
+    for task in (each for each in tasks if each.uuid in old):
+        if task.kind in {TaskEventKind.RECEIVED, TaskEventKind.STARTED} or task.worker in returning:
+            del old[task.uuid]
+        elif task.kind is TaskEventKind.REQUEUED and is_same_delivery(task, old[task.uuid]):
+            holders[task.uuid] = name_of(task.worker)
     return [
-        TroubledTask(uuid=each.uuid, name=each.name, queue=each.queue, at_s=now - each.delivered_at)
-        for each in unlisted
-        if each.uuid not in held and now - each.delivered_at >= UNRECEIVED_FROM_S
+        TroubledTask(
+            uuid=uuid,
+            name=each.name,
+            instance=holders.get(uuid, ""),
+            queue=each.queue,
+            at_s=now - each.delivered_at,
+        )
+        for uuid, each in old.items()
     ]
 
 

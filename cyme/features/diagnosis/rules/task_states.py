@@ -1,12 +1,20 @@
-"""Describes in one sentence what the record of a task says about it."""
+"""Says where one task is, and which findings may concern it."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from cyme.features.diagnosis.rules.findings import (
+    TASKS_MAX,
+    Cause,
+    Diagnosis,
+    Finding,
+    stops_a_queue,
+)
 from cyme.models.tasks import TaskState
 from cyme.monitoring.vitals import TaskSighting
 from cyme.text.words import duration
+from cyme.values import replace
 
 _OVER: Final = {
     "SUCCESS": "has succeeded",
@@ -50,6 +58,22 @@ def unlocated(task: TaskSighting | None, now: float) -> str:
     if task.state == TaskState.PENDING and task.exception:
         return f"{worker} no longer has it. It has ended, or the broker delivers it again."
     if task.state == TaskState.PENDING:
-        return f"It has returned from {worker} to the broker, and no worker has reported it since."
+        return f"It goes back from {worker} to the broker, and no worker has reported it since."
     step = "started" if task.state == TaskState.STARTED else "received"
     return f"{worker} {step} it {ago} ago. Cyme cannot tell yet whether it has ended."
+
+
+def about_task(diagnosis: Diagnosis, uuid: str, name: str) -> Diagnosis:
+    """Leave out the findings about other tasks. ``name`` is empty if it is not known."""
+    findings = tuple(each for each in diagnosis.findings if _may_concern(each, uuid, name))
+    is_named = any(uuid in each.tasks for each in findings)
+    return replace(diagnosis, findings=findings, task_state="" if is_named else diagnosis.state)
+
+
+def _may_concern(finding: Finding, uuid: str, name: str) -> bool:
+    if uuid in finding.tasks:
+        return True
+    if stops_a_queue(finding.cause) and finding.cause is not Cause.TASKS_STRANDED:
+        return True
+    names_others = 0 < len(finding.tasks) < TASKS_MAX
+    return not names_others and finding.name in {"", name}

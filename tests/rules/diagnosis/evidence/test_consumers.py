@@ -17,6 +17,7 @@ from cyme.features.diagnosis.rules.case import more_slots
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.remedies import RemedyAction
+from cyme.features.diagnosis.rules.stranded import tasks_stranded
 from cyme.models.broker import REDIS
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
@@ -290,10 +291,10 @@ def test_the_events_of_a_silent_worker_are_no_second_copy_of_a_task():
 def test_stranded_tasks_of_a_queue_return_after_the_timeout_that_a_worker_reports():
     workers = (stopped_worker(), worker("w2", has={"visibility_timeout_s": 120.0}))
     stranded = (troubled(queue="orders"), troubled(uuid="t8", queue="bulk"))
-    found = redelivery.tasks_stranded(case(*workers, kind=REDIS, stranded=stranded))
+    found = tasks_stranded(case(*workers, kind=REDIS, stranded=stranded))
     assert found.tasks == ("t9",)
     assert found.reason.endswith("delivers them again in 2 min.")
-    found = redelivery.tasks_stranded(case(stopped_worker(), kind=REDIS, stranded=stranded))
+    found = tasks_stranded(case(stopped_worker(), kind=REDIS, stranded=stranded))
     assert found.reason.endswith("delivers them again after the visibility timeout.")
 
 
