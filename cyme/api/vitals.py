@@ -69,7 +69,10 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class TaskTotalsReply(Figures, frozen=True, kw_only=True):
-    """Recent tasks: rates per second, totals for ten minutes, and a series in ten-second steps."""
+    """Recent tasks: rates per second, totals for ten minutes, and a series in ten-second steps.
+
+    After a start, the totals cover only ``counted_s`` seconds. That is 0 if it is not known.
+    """
 
     rate: float
     failure_rate: float
@@ -77,6 +80,7 @@ class TaskTotalsReply(Figures, frozen=True, kw_only=True):
     failed: int
     retried: int
     series: Sequence[tuple[int, int, int]]
+    counted_s: float
 
 
 class BranchVitalsReply(Figures, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from math import inf
 from typing import Final, NamedTuple
 
 from msgspec import structs
@@ -38,7 +39,7 @@ from cyme.monitoring.reconciliation.workers import Reconciliation
 from cyme.monitoring.seen_task import SeenTask, alike
 from cyme.monitoring.successes import Success
 from cyme.monitoring.task_metrics import QUEUES_MAX, TaskMetrics
-from cyme.monitoring.throughput import TaskSeries
+from cyme.monitoring.throughput import STEP_S, STEPS, TaskSeries
 from cyme.monitoring.vitals import TaskTotals
 from cyme.monitoring.worker_clocks import WorkerClocks
 from cyme.values import replace
@@ -79,7 +80,7 @@ class TaskLedger:
         self.shed = 0
         self.unreadable = 0
         self.interruptions = 0
-        self.missed_at = self.ends_missed_at = self.back_at = float("-inf")
+        self.missed_at = self.ends_missed_at = self.back_at = -inf
         self.outages: Outages = ()
         self.recents = RecentTasks()
         self.outcomes = Outcomes()
@@ -92,6 +93,7 @@ class TaskLedger:
         self.broadcasts = PlainBroadcasts(self.clocks, WORKERS_MAX)
         self.reconciliation = Reconciliation()
         self._series = TaskSeries()
+        self._began_at = inf
         self._workers = WorkerRecords()
         #: The queue of each worker that has only one. A plain worker reports no queue with a task.
         self._only_queues: Latest[str, str] = Latest(WORKERS_MAX)
@@ -120,9 +122,10 @@ class TaskLedger:
     def note_interruption(self, heard_until: float) -> None:
         self.outages = begun(self.outages, heard_until)
         self.interruptions += 1
-        self.back_at = float("inf")
+        self.back_at = inf
 
     def note_connection(self, now: float) -> None:
+        self._began_at = min(self._began_at, now)
         self.back_at = min(self.back_at, now)
         self.outages = ended(self.outages, now)
         self.note_gap(now)
@@ -344,6 +347,7 @@ class TaskLedger:
             shed=self.shed,
             unreadable=self.unreadable,
             interruptions=self.interruptions,
+            counted_s=min(max(0.0, now - self._began_at), STEPS * STEP_S),
         )
 
     def is_busy(self, now: float) -> bool:

@@ -74,7 +74,8 @@ def merged_totals(parts: Iterable[TaskTotals]) -> TaskTotals:
     sums = {
         name: sum(getattr(part, name) for part in all_parts)
         for name in field_names(TaskTotals)
-        if name != "series"
+        if name not in {"series", "counted_s"}
     }
     series = tuple((at, succeeded[at], failed[at]) for at in sorted(succeeded)[-STEPS:])
-    return TaskTotals(**sums, series=series)
+    counted_s = max((each.counted_s for each in all_parts), default=0.0)
+    return TaskTotals(**sums, series=series, counted_s=counted_s)

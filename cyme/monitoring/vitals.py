@@ -153,6 +153,7 @@ class TaskTotals(Struct, frozen=True, kw_only=True):
         unreadable: Messages since then that were not events.
         interruptions: How often since then the connection to the broker was lost. The events sent
             meanwhile are lost too.
+        counted_s: How many seconds of the ten minutes have passed since then; 0 if not known.
     """
 
     rate: float = 0.0
@@ -165,6 +166,7 @@ class TaskTotals(Struct, frozen=True, kw_only=True):
     shed: int = 0
     unreadable: int = 0
     interruptions: int = 0
+    counted_s: float = 0.0
 
 
 NO_TASKS = TaskTotals()

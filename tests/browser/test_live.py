@@ -120,10 +120,10 @@ def test_the_chart_shows_the_first_tasks_of_a_cluster_at_once(workshop, open_pag
           vitals.set = (fresh) => {
             const now = Date.parse(fresh.as_of) / 1000;
             const series = [[now - 12, 0, 0], [now - 2, 48, 0]];
-            set({ ...fresh, tasks: { ...fresh.tasks, succeeded: 48, series } });
+            set({ ...fresh, tasks: { ...fresh.tasks, succeeded: 48, series, counted_s: 12 } });
           };
           vitals.set(vitals.get());
         }"""
     )
-    expect(page.get_by_text("48 done in 10 minutes")).to_be_visible()
+    expect(page.get_by_text("48 done in 12 s")).to_be_visible()
     expect(page.locator(".chart-none")).to_be_hidden()

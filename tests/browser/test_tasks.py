@@ -165,10 +165,11 @@ def test_the_list_of_tasks_keeps_to_the_chosen_time(workshop, open_page):
 
 
 @pytest.mark.long
-def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, open_page):
+@pytest.mark.parametrize(("name", "word"), [("FAILURE", "failed"), ("UNKNOWN", "unknown")])
+def test_how_a_task_ended_is_told_without_its_result(workshop, open_page, name, word):
     uuid = "faa20e2c-4c04-4350-9588-9a990725f2cc"
     seen = {"uuid": uuid, "name": "shop.sell", "app": "shop", "instance": "seller", "queue": None,
-            "state": "FAILURE", "at": "2026-01-01T00:00:00Z", "runtime_s": None, "url": None,
+            "state": name, "at": "2026-01-01T00:00:00Z", "runtime_s": None, "url": None,
             "exception": "ValueError('no stock of <b>tea</b>')", "retries": 0}  # fmt: skip
     workshop.put("/sold/")
     page = open_page(workshop, "/admin/about")
@@ -176,7 +177,8 @@ def test_why_a_task_failed_is_told_where_its_result_is_kept_elsewhere(workshop, 
     page.route(f"**/cluster/tasks/{uuid}/", lambda route: route.fulfill(json=seen))
     page.evaluate(GO, f"/admin/tasks/sold/{uuid}")
     expect(page.get_by_text("ValueError('no stock of <b>tea</b>')")).to_be_visible()
-    expect(page.locator(".task-state")).to_have_text("failed")
+    expect(page.locator(".task-state")).to_have_text(word)
+    expect(page.get_by_text("It may have succeeded.")).to_have_count(int(name == "UNKNOWN"))
 
 
 @pytest.mark.long

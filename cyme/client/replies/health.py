@@ -64,7 +64,10 @@ class QueueVitalsInfo(TypedInfo):
 
 
 class TaskTotalsInfo(TypedInfo):
-    """Recent tasks: rates per second, totals for ten minutes, and a series in ten-second steps."""
+    """Recent tasks: rates per second, totals for ten minutes, and a series in ten-second steps.
+
+    After a start, the totals cover only ``counted_s`` seconds. That is 0 if it is not known.
+    """
 
     rate: float
     failure_rate: float
@@ -72,6 +75,7 @@ class TaskTotalsInfo(TypedInfo):
     failed: int
     retried: int
     series: Sequence[Sequence[int]]
+    counted_s: float
 
 
 class BranchVitalsInfo(TypedInfo):

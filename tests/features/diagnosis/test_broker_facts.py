@@ -27,6 +27,7 @@ from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 from tests.controller.house import BROKER, RESULTS
@@ -207,6 +208,15 @@ def test_deliveries_and_ends_that_no_event_explains_are_found(shop, gather):
     assert ids(gather().unclaimed) == ["kept"]
     assert ids(gather().unheard) == ["mail", "orders"]
     assert ids(gather("mail").unheard) == ["mail"]
+
+
+@pytest.mark.parametrize(("state", "holders"), [("PENDING", ["w1"]), ("STARTED", [])])
+def test_after_a_restart_the_history_says_who_had_a_delivery(shop, gather, state, holders):
+    old = DeliveredTask(uuid="kept", name="pay", queue="orders", delivered_at=NOW - 99)
+    row = TaskSighting(uuid="kept", state=state, worker="w1@b1", at=NOW - 50)
+    stub(shop.inspections, "inspect", return_value=Inspection(unacknowledged=(old,)))
+    stub(shop.service.task_reports, "sightings", return_value={"kept": row})
+    assert [each.instance for each in gather().unclaimed] == holders
 
 
 def test_unmanaged_workers_of_the_queue_and_beats_on_this_machine_are_found(shop, gather):

@@ -7,6 +7,7 @@ from cyme.monitoring import recent_tasks, task_counts, task_metrics, task_stats
 from cyme.monitoring.task_counts import OTHER
 from cyme.monitoring.task_metrics import QUEUE_NAME_WAIT_S, UNKNOWN
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.throughput import merged_totals
 
 NOW = 1_000_000.0
 
@@ -388,3 +389,11 @@ def test_a_task_gets_the_only_queue_of_its_worker_until_that_restarts():
 def test_a_notice_of_freed_ids_is_no_sign_of_a_worker():
     notice = WorkerEvent("w1@b1", NOW, True, tombstones=(("cyme.discarded.1", NOW),))
     assert entered(notice).workers(NOW) == []
+
+
+def test_the_totals_say_how_long_the_branch_has_counted():
+    ledger = TaskLedger()
+    ledger.note_connection(NOW)
+    ledger.note_connection(NOW + 30)
+    assert ledger.totals(NOW + 40).counted_s == 40
+    assert merged_totals([ledger.totals(NOW + 9000), TaskLedger().totals(NOW)]).counted_s == 600

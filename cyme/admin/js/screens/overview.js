@@ -7,6 +7,7 @@ import {
   allWaiting,
   bytes,
   count,
+  duration,
   figure,
   millis,
   oldestWait,
@@ -226,7 +227,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       "Tasks a second",
       href("tasks"),
       () => figure(tasks()?.rate),
-      () => (tasks() === null ? ALL_APPS : `${count(tasks()?.succeeded)} done in 10 minutes`),
+      () => (tasks() === null ? ALL_APPS : `${count(tasks()?.succeeded)} done in ${countedText(tasks())}`),
     ),
     tile(
       "Failures",
@@ -271,6 +272,11 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
   return { node, update };
 }
 
+/** The totals begin anew when a branch starts. */
+function countedText(tasks) {
+  return tasks?.counted_s && tasks.counted_s < COUNTED_S ? duration(tasks.counted_s) : "10 minutes";
+}
+
 function tile(name, address, value, note, tone = () => "") {
   const figureNode = h("span", { class: "tile-value" });
   const noteNode = h("span", { class: "tile-note" });
@@ -300,7 +306,7 @@ function throughput(/** @type {Context} */ context) {
       { name: "Succeeded", tone: "accent" },
     ],
   });
-  const none = h("p", { class: "chart-none" }, "No task has ended in the last ten minutes.");
+  const none = h("p", { class: "chart-none" });
   const actions = [link("Slowest and largest tasks", context.href("performance"))];
   const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes", actions }, chart.node, none);
   let annotated = null;
@@ -322,7 +328,8 @@ function throughput(/** @type {Context} */ context) {
       const series = finished.some(hasTasks) ? finished : (tasks?.series ?? []);
       chart.update(series.map(([at, succeeded, failed]) => [at, failed / step, succeeded / step]));
       const isQuiet = !series.some(hasTasks);
-      if (tasks === null) none.replaceChildren(`This chart ${ALL_APPS}. Tasks has that of your app.`);
+      const quiet = `No task has ended in the last ${countedText(tasks)}.`;
+      write(none, tasks === null ? `This chart ${ALL_APPS}. Tasks has that of your app.` : quiet);
       none.hidden = !isQuiet;
       chart.node.hidden = isQuiet;
     },

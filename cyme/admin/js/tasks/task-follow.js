@@ -28,6 +28,7 @@ const ENDED_LOOK_MS = 5_000;
 const LOOKS_MAX = 5;
 const DEADLINE = 504;
 const FORBIDDEN = 403;
+const CHECK = "It may have succeeded. Check what it has done before you send it again.";
 const ATTACHING =
   "Cyme shows progress, CPU time, memory and whole workflows, and keeps failed tasks to run them again.";
 
@@ -172,7 +173,9 @@ export class TaskFollow {
   /** The error as the events report it. The stored result may come later, or never. */
   #failure() {
     const { exception, traceback } = this.sighting ?? {};
-    return exception && isFinal(this.state) ? failureView(exception, traceback) : null;
+    if (!exception || !isFinal(this.state)) return null;
+    if (this.state !== "UNKNOWN") return failureView(exception, traceback);
+    return notice({ kind: "warn", title: `The outcome is not known: ${exception}.`, body: CHECK });
   }
 
   /** A viewer of `cyme flower` cannot read the result backend, but has the values from the history. */
@@ -206,7 +209,7 @@ export class TaskFollow {
         seen.release ? ["Release", seen.release] : null,
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
         seen.due_at ? ["Due", time(seen.due_at, millis(seen.due_at) > Date.now() ? "until" : "ago")] : null,
-        ["Last event", time(seen.at)],
+        [seen.state === "UNKNOWN" ? "End noticed" : "Last event", time(seen.at)],
         seen.wait_note ? ["Waited", h("span", { class: "quiet" }, seen.wait_note)] : null,
         !seen.wait_note && typeof seen.waited_s === "number" ? ["Waited", duration(seen.waited_s)] : null,
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
