@@ -8,6 +8,7 @@ import gc
 import json
 import os
 import signal
+import time
 from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
@@ -43,6 +44,10 @@ WALL_CLOCK_S = 120
 PROCESSOR_TIME_S = 300
 #: With Python's 700, the garbage collector takes a twentieth of the time of the quick tests.
 ALLOCATIONS_PER_COLLECTION = 50_000
+
+#: Above this load, a soak story waits at most so many seconds before it starts.
+CROWDED_LOAD = 3.5 * os.cpu_count()
+CROWDED_WAIT_S = 30
 
 CAUSE_CHARS_MAX = 300
 
@@ -132,6 +137,20 @@ def pytest_collection_modifyitems(items):
         if item.get_closest_marker("soak") and (limit := item.get_closest_marker("timeout")):
             limits_s[item.path] += limit.args[0]
     items.sort(key=lambda it: (-limits_s[it.path], it.path not in slow, it.path not in waiting))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_protocol(item):
+    """Hold a soak story back while the machine is crowded, before its limit of time begins.
+
+    A story computes most while its processes start, and the others then miss their deadlines.
+    """
+    is_story = item.get_closest_marker("soak") and item.get_closest_marker("processes")
+    if is_story and hasattr(item.config, "workerinput"):
+        deadline = time.monotonic() + CROWDED_WAIT_S
+        while os.getloadavg()[0] > CROWDED_LOAD and time.monotonic() < deadline:
+            time.sleep(1)
+    return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)
