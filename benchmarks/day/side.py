@@ -169,7 +169,9 @@ class Side:
     def _find_waiting_tasks(self) -> None:
         """Ask the workers and the broker, because no line of the ledger shows a purge."""
         count = self._day.setup.workers
-        answers = self._app.control.inspect(timeout=30, limit=count).scheduled() or {}
+        with self._app.connection_for_write() as connection:  # An outage has broken the pool's.
+            workers = self._app.control.inspect(timeout=30, limit=count, connection=connection)
+            answers = workers.scheduled() or {}
         if len(answers) < count:
             raise BenchmarkFailed(f"Only {len(answers)} of {count} workers answer at the end.")
         self._ledger.scheduled = {it["request"]["id"] for own in answers.values() for it in own}

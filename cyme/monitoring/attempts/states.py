@@ -28,7 +28,7 @@ class Part(Enum):
 class WhyUnknown(StrEnum):
     """Why no event has said how a task ended. A task has that in the place of an exception."""
 
-    UNHEARD = "it has ended while its events did not reach Cyme"
+    UNHEARD = "no worker and no queue has it, and Cyme has missed some events"
     SILENT = "its worker has ended it without an event"
     IGNORED = "it has raised Ignore"
     FOLLOWED = "a later step of its workflow has run, but its own end was not reported"

@@ -299,6 +299,18 @@ def test_a_successor_after_a_shutdown_has_the_same_record(kind, after_s, state):
     assert scene.beat(0, after_s).state(scene.answer(began_at=began_at)) == state
 
 
+@pytest.mark.parametrize(
+    ("has_successor", "after_s", "state"),
+    [(True, 30, "stays"), (True, 90, "UNHEARD"), (False, 90, "stays")],
+)
+def test_a_gap_may_hide_the_last_ends_of_a_replaced_worker(has_successor, after_s, state):
+    scene = Scene().start().beat(1, 1, online=False).wait(5)
+    began_at = scene.now
+    scene.gap().wait(after_s)
+    answers = [scene.answer(began_at=began_at)] if has_successor else []
+    assert scene.state(*answers) == state
+
+
 def test_a_process_that_this_branch_has_never_heard_is_gone_once_another_answers():
     scene = Scene().start().gap(90)
     unheard = {"workers": {}}

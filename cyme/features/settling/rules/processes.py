@@ -6,7 +6,7 @@ Laws:
   and no others, regardless of its age;
 * a node name is a label, so an answer counts only if it is from the process of the task;
 * a worker that has announced its shutdown is silent, and may still finish the tasks that it
-  counted then;
+  counted then. That ends a while after a gap, if another process answers under its name;
 * a silence counts only once the worker has had the time to reconnect after a gap.
 """
 
@@ -147,6 +147,9 @@ def _beside_successor(held: QuietTask, signs: Signs) -> Process:
     # After a shutdown under the same name and pid, the record is that of the successor.
     has_left = worker.began_at > task.heard_at
     if has_left and (task.kind is not STARTED or signs.now - worker.began_at > WORKER_KEPT_S):
+        return Process.HAS_VANISHED
+    is_end_missed = held.seen_at < signs.missed_at <= signs.now - RECONNECT_S
+    if is_end_missed and (has_left or worker.left_at is not None):
         return Process.HAS_VANISHED
     return Process.MAY_HAVE_IT
 
