@@ -68,6 +68,7 @@ class TaskLedger:
         ends_missed_at: The same for the events of the tasks in ``recents``.
         back_at: When the last interruption ended; ``inf`` during one, and ``-inf`` without any.
         outages: The interruptions.
+        stored: By id, the open tasks that only the history has, as after a restart.
         destinations: The queues that workers send tasks to. Each has the first such worker, and
             the time of the latest notice.
         purged_at: When this branch last purged each queue.
@@ -83,6 +84,7 @@ class TaskLedger:
         self.missed_at = self.ends_missed_at = self.back_at = -inf
         self.outages: Outages = ()
         self.recents = RecentTasks()
+        self.stored: dict[str, SeenTask] = {}
         self.outcomes = Outcomes()
         self.metrics = TaskMetrics()
         self.destinations: Latest[str, tuple[str, float]] = Latest(QUEUES_MAX)
@@ -332,6 +334,10 @@ class TaskLedger:
             return own[name]
         answers = {each[name] for each in self._acks_late.values() if name in each}
         return answers.pop() if len(answers) == 1 else None
+
+    def stored_tasks(self) -> list[SeenTask]:
+        """Return the ``stored`` tasks that have had no event since they were read."""
+        return [task for uuid, task in self.stored.items() if not self.recents.find(uuid)]
 
     def lost_tasks(self) -> list[SeenTask]:
         """Return the recent tasks that count as lost."""

@@ -7,7 +7,7 @@ is not behind with its events.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from math import inf
 from typing import Final
 
@@ -76,7 +76,6 @@ class _Memory(Struct):
     """What remains between two rounds at one broker. The keys are the ids of tasks."""
 
     checks: dict[str, _Check] = field(default_factory=dict)
-    stored: dict[str, SeenTask] = field(default_factory=dict)
     searched_at: float = -inf
     looked_at: float = -inf
 
@@ -118,7 +117,7 @@ class Settling(PeriodicTask):
             is_recent = collected.ledger.recents.find(row.uuid) is not None
             return not is_recent and self._facts.is_of(collected.key, row)
 
-        memory.stored = {each.uuid: each for each in stored_tasks(self._reports, is_wanted)}
+        collected.ledger.stored = {it.uuid: it for it in stored_tasks(self._reports, is_wanted)}
         memory.searched_at = now
 
     def _settle(self, collected: Collected, memory: _Memory) -> None:
@@ -141,11 +140,9 @@ class Settling(PeriodicTask):
 
     def _quiet_tasks(self, collected: Collected, memory: _Memory) -> Iterator[QuietTask]:
         ledger = collected.ledger
-        memory.stored = {
-            uuid: task for uuid, task in memory.stored.items() if not ledger.recents.find(uuid)
-        }
+        ledger.stored = {each.uuid: each for each in ledger.stored_tasks()}
         until = self._clock.wall() - doubts.QUIET_S
-        tasks = [*ledger.recents.open(), *ledger.lost_tasks(), *memory.stored.values()]
+        tasks = [*ledger.recents.open(), *ledger.lost_tasks(), *ledger.stored.values()]
         for task in cooperatively(tasks, 10 * TASKS_PER_TURN):
             check = memory.checks.get(task.uuid)
             if check is not None and check.heard != task.heard:
@@ -200,11 +197,12 @@ class Settling(PeriodicTask):
                 confirmed.append((task, check.heard, verdict))
         # On a relayed broker, a branch that is cut off takes the events of its own workers.
         unsure = [it for it, _, verdict in confirmed if is_relayed or not verdict.is_final]
-        unsure += (task for task, _, _ in confirmed if task.uuid in memory.stored)
-        elsewhere = self._with_later_events(unsure, memory)
+        stored = collected.ledger.stored.keys()
+        unsure += (task for task, _, _ in confirmed if task.uuid in stored)
+        elsewhere = self._with_later_events(unsure, stored)
         for task, heard, verdict in cooperatively(confirmed, TASKS_PER_TURN):
             if task.heard == heard:
-                self._enter(collected, memory, task, verdict, is_known=task.uuid in elsewhere)
+                self._enter(collected, task, verdict, is_known=task.uuid in elsewhere)
 
     def _note(self, check: _Check, held: QuietTask, evidence: Evidence) -> Verdict | None:
         """Judge a task, and remember since when the verdict has been the same."""
@@ -225,15 +223,9 @@ class Settling(PeriodicTask):
         return any(is_before(it.version, (0, 8)) for it in self._peers.infos() if not it.is_absent)
 
     def _enter(
-        self,
-        collected: Collected,
-        memory: _Memory,
-        task: SeenTask,
-        verdict: Verdict,
-        *,
-        is_known: bool,
+        self, collected: Collected, task: SeenTask, verdict: Verdict, *, is_known: bool
     ) -> None:
-        is_stored = memory.stored.pop(task.uuid, None) is not None
+        is_stored = collected.ledger.stored.pop(task.uuid, None) is not None
         if is_stored and collected.ledger.recents.find(task.uuid):
             return  # it has had an event after all
         if is_known:
@@ -244,10 +236,10 @@ class Settling(PeriodicTask):
             collected.adopt([task] if is_stored else [])
             collected.enter([task.conclusion(verdict.kind, verdict.reason, self._clock.wall())])
 
-    def _with_later_events(self, tasks: Collection[SeenTask], memory: _Memory) -> set[str]:
+    def _with_later_events(self, tasks: Collection[SeenTask], stored: Set[str]) -> set[str]:
         """Return the tasks of which another leader, or the own history, has a later event."""
         since = {task.uuid: task.at + ROUNDING_S for task in tasks}
-        has_stored = not memory.stored.keys().isdisjoint(since)
+        has_stored = not stored.isdisjoint(since)
         branches = self._peers.present() if has_stored else self._peers.others() if since else ()
         call = self.tasks_with_news_here
         answers = self._peers.ask_all(branches, call, timeout_s=CALL_TIMEOUT_S, since=since)

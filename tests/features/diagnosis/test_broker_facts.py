@@ -27,6 +27,7 @@ from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
@@ -215,7 +216,9 @@ def test_after_a_restart_the_history_says_who_had_a_delivery(shop, gather, state
     old = DeliveredTask(uuid="kept", name="pay", queue="orders", delivered_at=NOW - 99)
     row = TaskSighting(uuid="kept", state=state, worker="w1@b1", at=NOW - 50)
     stub(shop.inspections, "inspect", return_value=Inspection(unacknowledged=(old,)))
-    stub(shop.service.task_reports, "sightings", return_value={"kept": row})
+    shop.hear("other", "received")
+    for ledger in shop.service.telemetry.collecting.ledgers().values():
+        ledger.stored = {"kept": SeenTask.of(row)}
     assert [each.instance for each in gather().unclaimed] == holders
 
 

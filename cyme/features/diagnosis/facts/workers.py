@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from itertools import chain
 from math import inf
 from typing import Final
 
@@ -13,7 +11,6 @@ from cyme.application.interfaces import Machine
 from cyme.brokers.urls import tool_options
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.features.diagnosis.facts.events import EventFactFinder
 from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
@@ -40,13 +37,12 @@ from cyme.features.diagnosis.rules.watched import (
 )
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
-from cyme.models.inspection import DeliveredTask, Inspection, RedisInfo
+from cyme.models.inspection import Inspection, RedisInfo
 from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
-from cyme.models.tasks import TaskState
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.missing_periods import ANY_BROKER
 from cyme.monitoring.seen_task import SeenTask
@@ -59,9 +55,6 @@ from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 
 #: Maximum number of recent tasks whose events are examined.
 TASKS_MAX: Final = 10_000
-
-#: The timeout for the histories to report some tasks, in seconds.
-STORED_TIMEOUT_S: Final = 0.3
 
 
 class WorkerFactFinder(UseCases):
@@ -102,7 +95,7 @@ class WorkerFactFinder(UseCases):
         *,
         unasked: Container[str],
     ) -> Facts:
-        """Return the facts that follow from the workers' answers and events."""
+        """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
         tasks = ledger.recents.newest(lambda each: asked.may_concern(self._app_of(each)), TASKS_MAX)
         tasks = ledger.clocks.tasks(tasks)
@@ -130,14 +123,14 @@ class WorkerFactFinder(UseCases):
         ]
         apps = asked.apps
         name_of = asked.name_of
-        left = {each.uuid: each for each in left_behind(watched, tasks, inspection, now)}
+        with_stored = [*tasks, *ledger.stored_tasks()]
+        left = {each.uuid: each for each in left_behind(watched, with_stored, inspection, now)}
         listed = {it.uuid for each in inspection.workers.values() for it in each.tasks}
         unlisted = [each for each in inspection.unacknowledged if each.uuid not in listed]
         stranded = seen.stranded(unlisted, tasks, now, name_of, left)
-        stored = self._stored_tasks(unlisted, ledger, now)
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
-        unclaimed = seen.unclaimed(unlisted, chain(tasks, stored), now, name_of, returning)
+        unclaimed = seen.unclaimed(unlisted, with_stored, now, name_of, returning)
         known_tasks = self._known_tasks(asked, workers)
         doubled = tuple(self._outcome_facts.doubled(asked, apps, tasks))
         # Describing a large fleet is costly, and ``workers`` has the watched ones already.
@@ -192,17 +185,6 @@ class WorkerFactFinder(UseCases):
             periodic=self._outcome_facts.periodic(apps),
             doubled=doubled,
         )
-
-    def _stored_tasks(
-        self, delivered: Iterable[DeliveredTask], ledger: TaskLedger, now: float
-    ) -> list[SeenTask]:
-        """Return the open tasks of old deliveries that only the history has, as after a restart."""
-        old = (each.uuid for each in delivered if now - each.delivered_at >= seen.UNRECEIVED_FROM_S)
-        if uuids := [each for each in old if not ledger.recents.find(each)]:
-            with suppress(CymeError):
-                rows = self._task_reports.sightings(uuids, timeout_s=STORED_TIMEOUT_S).values()
-                return [SeenTask.of(it) for it in rows if not TaskState(it.state).is_final]
-        return []
 
     def _by_app(
         self, broker: Broker, watched: Iterable[RunningWorker]
