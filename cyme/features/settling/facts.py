@@ -118,6 +118,7 @@ class SettlingFacts(UseCases):
             started=started,
             delayed=ledger.reconciliation.lacking_since(inf),
             connected={each.node for each in running},
+            quiet={each.id for each in running if each.is_quiet},
             shared={
                 *self._workers.coverage.shared,
                 *(each.node for each in by_id.values() if each.shares_name),

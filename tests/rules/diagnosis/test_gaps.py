@@ -11,10 +11,12 @@ from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DeliveredTask
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.attempts.states import WhyUnknown
+from cyme.monitoring.outcomes import RETURN_S
 from cyme.values import replace
-from tests.rules.diagnosis.builders import NOW, facts, troubled, worker
+from tests.rules.diagnosis.builders import NOW, facts, reserved, troubled, worker
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_harm import ended
+from tests.rules.settling.scene import Scene
 
 
 def verdict(broker):
@@ -98,3 +100,42 @@ def test_a_queue_that_no_app_has_belongs_to_the_only_watched_one(apps, app):
     stray = QueueFacts(name="mail", depth=3, consumers=0)
     [found] = diagnose(replace(facts(watched_apps=frozenset(apps)), queues=(stray,))).findings
     assert (found.cause, found.app) == (Cause.NO_CONSUMER, app)
+
+
+@pytest.mark.parametrize(
+    ("silent_s", "acks_late", "has_beaten", "count"),
+    [(RETURN_S, False, True, 1), (9, False, True, 0), (99, True, True, 0), (99, False, False, 0)],
+    ids=["frozen", "too soon", "it returns", "solo"],
+)
+def test_the_running_tasks_of_a_silent_worker_may_be_lost(silent_s, acks_late, has_beaten, count):
+    scene = Scene().report("received", uuid="waits").start()
+    if has_beaten:
+        scene.beat(1, 1)
+    worker_id = scene.quiet().task.worker_id
+    scene.ledger.note_acknowledgements(worker_id, {"pay": acks_late})
+    assert len(list(seen.frozen(scene.ledger, {worker_id}, scene.now + silent_s))) == count
+    assert not list(seen.frozen(scene.ledger, {"another"}, scene.now + silent_s))
+
+
+def test_they_get_no_advice_to_send_them_again():
+    workers = worker(answers=False), worker("w2")
+    [found] = diagnose(facts(*workers, depth=0, frozen=(troubled(),))).findings
+    assert found.reason == "1 task may be lost with w1, which is silent and still connected."
+    assert (found.tasks, found.is_certain, "send" in found.advice) == (("t9",), False, False)
+
+
+@pytest.mark.parametrize(("own_copies", "causes"), [(1, []), (2, [Cause.VISIBILITY_TIMEOUT])])
+def test_unheard_copies_on_several_workers_may_be_a_broadcast(own_copies, causes):
+    copies = [reserved(queue="orders")] * own_copies
+    workers = (worker(name, *copies, is_heard=False) for name in ("w1", "w2"))
+    workers = (replace(it, model=replace(it.model, published_queues=("all",))) for it in workers)
+    found = diagnose(facts(*workers, depth=0, kind=REDIS)).findings
+    assert [each.cause for each in found] == causes
+
+
+@pytest.mark.parametrize("is_broadcast", [True, False])
+def test_the_copies_of_a_broadcast_are_no_redeliveries(is_broadcast):
+    broker = Broker()
+    for node in ("w1", "w2"):
+        broker.add_event("received", "t", on=node, is_broadcast=is_broadcast)
+    assert bool(seen.troubled(broker.ledger.recents, broker.now)) is not is_broadcast

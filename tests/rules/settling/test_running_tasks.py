@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cyme.features.settling.rules.inputs import QueueContent, Supervised
-from cyme.features.settling.rules.processes import ORDER_MARGIN_S, RECONNECT_S
+from cyme.features.settling.rules.processes import FROZEN_S_MAX, ORDER_MARGIN_S, RECONNECT_S
 from cyme.features.settling.rules.verdicts import LONG_RUN_S
 from cyme.models.inspection import TASKS_MAX, Holding
 from cyme.models.task_events import Statement
@@ -151,6 +151,13 @@ def test_a_later_step_shows_the_end_of_a_task_whose_worker_does_not_answer():
 def test_only_a_task_that_was_acknowledged_early_is_lost(late, state):
     assert died().state(late=late) == state
     assert died().verdict(late=late).is_final
+
+
+def test_a_silent_worker_may_be_frozen_while_it_keeps_its_connection():
+    scene = died()
+    connected = {"quiet": {scene.quiet().task.worker_id}}
+    assert scene.state(signs=connected) == "stays"
+    assert scene.wait(FROZEN_S_MAX).state(signs=connected) == "lost"
 
 
 def test_a_reserved_task_of_a_dead_worker_returns():

@@ -213,7 +213,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
     const rows = (live.vitals.get()?.queues ?? []).filter((row) => row.waiting !== null);
     return [...new Map(rows.map((row) => [String(placeOf(row)), row.waiting])).values()];
   };
-  const atLeast = () => (live.vitals.get()?.queues.some((row) => row.depth_doubt) ? "≥ " : "");
+  const atLeast = () => (live.vitals.get()?.queues.some((row) => row.depth_doubt || row.error) ? "≥ " : "");
   const usage = () => Object.values(live.vitals.get()?.instances ?? {});
   const memory = () => usage().reduce((sum, each) => sum + (each.used_bytes ?? 0), 0);
   const cpu = () => usage().reduce((sum, each) => sum + (each.cpu ?? 0), 0);

@@ -131,6 +131,8 @@ class WorkerFactFinder(UseCases):
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
         unclaimed = seen.unclaimed(unlisted, with_stored, now, name_of, returning)
+        quiet = {it.id for it in watched if it.is_quiet and it.node not in inspection.workers}
+        frozen = (seen.in_trouble(it, now, name_of) for it in seen.frozen(ledger, quiet, now))
         known_tasks = self._known_tasks(asked, workers)
         doubled = tuple(self._outcome_facts.doubled(asked, apps, tasks))
         # Describing a large fleet is costly, and ``workers`` has the watched ones already.
@@ -158,6 +160,7 @@ class WorkerFactFinder(UseCases):
             lost=tuple(seen.lost(tasks, now, name_of)),
             stranded=self._not_cancelled(it for it in stranded if it.instance not in returning),
             unclaimed=self._not_cancelled(unclaimed),
+            frozen=tuple(each for each in frozen if asked.concerns(each.instance)),
             unheard=tuple(
                 each
                 for each in seen.unheard(ledger.outcomes, now, name_of)

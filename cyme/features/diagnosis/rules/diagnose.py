@@ -127,6 +127,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     failures.doubts_about_releases,
     harm.dying_tasks,
     harm.lost_tasks,
+    harm.frozen_tasks,
     unreported.silent_ends,
     unreported.unheard_ends,
     harm.cured_errors,

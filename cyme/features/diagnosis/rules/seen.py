@@ -14,8 +14,9 @@ from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
 from cyme.models.task_events import TaskEventKind, unregistered_name
 from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.outcomes import RETURN_S, Outcomes
 from cyme.monitoring.seen_task import SeenTask
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 
 #: A chain may have a few equal steps. A call that follows so many equal ones is part of a loop.
@@ -71,11 +72,13 @@ def last_event_at(task: SeenTask) -> float:
 def troubled(
     tasks: Iterable[SeenTask], now: float, name_of: NameOf = instance_of
 ) -> list[TroubledTask]:
-    """Return the unfinished tasks that were delivered more than once."""
+    """Return the unfinished tasks that were delivered more than once, and are no broadcast."""
     return [
         in_trouble(task, now, name_of)
         for task in tasks
-        if task.deliveries > 1 and (task.ended_at is None or task.kind is TaskEventKind.REJECTED)
+        if task.deliveries > 1
+        and not task.is_broadcast
+        and (task.ended_at is None or task.kind is TaskEventKind.REJECTED)
     ]
 
 
@@ -144,6 +147,19 @@ def unclaimed(
         )
         for uuid, each in old.items()
     ]
+
+
+def frozen(ledger: TaskLedger, quiet: Collection[str], now: float) -> Iterator[SeenTask]:
+    """Yield the running tasks that are lost if some silent workers, by their ids, have ended."""
+    for task in ledger.recents.held() if quiet else ():
+        worker = ledger.worker(task.worker_id) if task.worker_id in quiet else None
+        if worker is None or task.kind is not TaskEventKind.STARTED:
+            continue
+        # A solo worker is silent from the start of a task on.
+        has_stopped = worker.heartbeat_at > task.heard_at
+        is_long = now - max(worker.seen_at, ledger.missed_at) >= RETURN_S
+        if has_stopped and is_long and ledger.acks_late(worker.id, task.name) is False:
+            yield task
 
 
 def unheard(outcomes: Outcomes, now: float, name_of: NameOf = instance_of) -> list[TroubledTask]:

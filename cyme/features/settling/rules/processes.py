@@ -7,7 +7,8 @@ Laws:
 * a node name is a label, so an answer counts only if it is from the process of the task;
 * a worker that has announced its shutdown is silent, and may still finish the tasks that it
   counted then. That ends a while after a gap, if another process answers under its name;
-* a silence counts only once the worker has had the time to reconnect after a gap.
+* a silence counts only once the worker has had the time to reconnect after a gap;
+* a silent worker that keeps its connection may only be frozen or blocked.
 """
 
 from __future__ import annotations
@@ -26,6 +27,9 @@ ORDER_MARGIN_S: Final = 2.0
 
 #: Celery waits up to 30 seconds between two tries to reconnect.
 RECONNECT_S: Final = 60.0
+
+#: The connection of a lost machine may stay open for long, so it counts only for so many seconds.
+FROZEN_S_MAX: Final = 300.0
 
 
 class Process(Enum):
@@ -46,7 +50,7 @@ def process_by_signs(held: QuietTask, signs: Signs) -> Process:
     if signs.missed_at > held.seen_at and signs.now - signs.missed_at < RECONNECT_S:
         return Process.MAY_HAVE_IT
     if worker is not None and _has_fallen_silent(held, worker, signs.now):
-        return Process.HAS_ENDED
+        return Process.MAY_HAVE_IT if _may_be_frozen(worker, signs) else Process.HAS_ENDED
     silent_s = signs.now - max(held.seen_at, worker.seen_at if worker else 0.0)
     is_abandoned = silent_s > WORKER_KEPT_S and task.worker not in signs.connected
     return Process.HAS_VANISHED if is_abandoned else Process.MAY_HAVE_IT
@@ -134,6 +138,11 @@ def _has_fallen_silent(held: QuietTask, worker: WorkerRecord, now: float) -> boo
         return False
     # A solo worker is silent as long as it runs a task.
     return is_disconnected or worker.heartbeat_at > held.task.heard_at
+
+
+def _may_be_frozen(worker: WorkerRecord, signs: Signs) -> bool:
+    is_connected = worker.id in signs.quiet and not worker.is_followed
+    return is_connected and signs.now - worker.seen_at < FROZEN_S_MAX
 
 
 def _beside_successor(held: QuietTask, signs: Signs) -> Process:

@@ -69,6 +69,7 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
         lost: Tasks that ended with their worker after the last success of their name.
         stranded: Tasks that a worker had when it ended, and that Redis still assigns to it.
         unclaimed: Tasks that Redis has delivered a while ago, and that no worker reports.
+        frozen: Tasks that were acknowledged early, on workers that are silent and still connected.
         unheard: Tasks that have lately ended while their events did not arrive.
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
@@ -125,6 +126,7 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
     lost: tuple[TroubledTask, ...] = ()
     stranded: tuple[TroubledTask, ...] = ()
     unclaimed: tuple[TroubledTask, ...] = ()
+    frozen: tuple[TroubledTask, ...] = ()
     unheard: tuple[TroubledTask, ...] = ()
     left: tuple[LeftTask, ...] = ()
     doubled_tasks: tuple[DoubledTask, ...] = ()

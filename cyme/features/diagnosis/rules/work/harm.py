@@ -17,7 +17,7 @@ from functools import partial
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import MINUTE_S, cases_of
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, NameFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Note
@@ -83,6 +83,24 @@ def lost_tasks(facts: Facts) -> Iterator[Finding]:
         gone = (each for each in lost if facts.age(each.at) >= RETURN_S)
         if tasks := [each for each in gone if not _was_ordered(facts, name, each)]:
             yield _of_losses(facts, name, tasks)
+
+
+def frozen_tasks(facts: Facts) -> Iterator[Finding]:
+    """A worker with tasks has fallen silent, and the broker still has its connection."""
+    for worker in facts.workers if facts.frozen else ():
+        if tasks := [each for each in facts.frozen if each.instance == worker.instance]:
+            yield Finding(
+                cause=Cause.TASKS_LOST,
+                app=worker.app,
+                reason=f"{counted(len(tasks), 'task')} may be lost with {worker.instance}, which "
+                "is silent and still connected.",
+                evidence=(Evidence(f"it has started {tasks[0].name} ({tasks[0].uuid})"),),
+                advice="Check its machine. A worker that is only frozen, or that a task blocks, "
+                "will finish its tasks.",
+                instances=(worker.instance,),
+                tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+                is_certain=False,
+            )
 
 
 def _was_ordered(facts: Facts, name: NameFacts, task: Casualty) -> bool:
