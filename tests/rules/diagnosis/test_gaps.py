@@ -11,6 +11,7 @@ from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DeliveredTask
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.attempts.states import WhyUnknown
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.outcomes import RETURN_S
 from cyme.values import replace
 from tests.rules.diagnosis.builders import NOW, facts, reserved, troubled, worker
@@ -139,3 +140,10 @@ def test_the_copies_of_a_broadcast_are_no_redeliveries(is_broadcast):
     for node in ("w1", "w2"):
         broker.add_event("received", "t", on=node, is_broadcast=is_broadcast)
     assert bool(seen.troubled(broker.ledger.recents, broker.now)) is not is_broadcast
+
+
+def test_a_double_delivery_after_an_outage_is_not_blamed_on_the_visibility_timeout():
+    twice = worker("w1", reserved(queue="orders"), reserved(queue="orders"), is_heard=False)
+    known = facts(twice, depth=0, kind=REDIS)
+    assert diagnose(known).stuck
+    assert not diagnose(replace(known, dropped=(Span(NOW - 9, NOW - 8, "not-recorded"),))).stuck

@@ -44,14 +44,12 @@ def test_nobody_is_told_to_start_a_branch_that_runs_behind_a_partition():
     facts = ClusterFacts(
         now=0.0,
         branches=(BranchInfo(id="b2", state=BranchState.FAILED),),
-        instances=(
-            WorkerFacts(
-                model=supervised("w2", app=""), state=InstanceState.UNKNOWN, lost_branch="b2"
-            ),
-        ),
         observed=(own(Cause.PARTITION, "b2"),),
     )
-    partition, instance = with_cluster(Diagnosis(), facts).findings
+    silent = worker(
+        "w2", answers=False, is_heard=False, state=InstanceState.UNKNOWN, lost_branch="b2"
+    )
+    partition, instance = with_cluster(diagnose(builders.facts(silent, depth=0)), facts).findings
     assert instance.reason == "w2 is on the branch b2, which is behind the partition."
     assert instance.advice == partition.advice
 
@@ -92,14 +90,18 @@ def test_workers_that_answer_on_another_server_are_named():
     assert (found.cause, found.instances) == (Cause.BROKER_MOVED, ("w1",))
 
 
-@pytest.mark.parametrize("answers", [True, False])
-def test_a_worker_that_outlives_its_branch_is_not_down(answers):
-    orphan = worker("w2", answers=answers, state=InstanceState.UNKNOWN, lost_branch="b2")
-    cluster = ClusterFacts(
-        now=0.0,
-        branches=(BranchInfo(id="b2", state=BranchState.FAILED),),
-        instances=(replace(orphan, answer=None),),
-    )
-    found = with_cluster(diagnose(builders.facts(orphan, depth=0)), cluster).findings
-    down = set() if answers else {Cause.INSTANCE_NOT_RUNNING}
-    assert {each.cause for each in found} == {Cause.BRANCH_FAILED, *down}
+@pytest.mark.parametrize(
+    ("answers", "is_heard", "said"),
+    [
+        (True, False, "Nothing is stuck, but no branch supervises w2, as b2 has stopped."),
+        (False, True, "Nothing is stuck, but no branch supervises w2, as b2 has stopped."),
+        (False, False, "w2 is on the branch b2, which has stopped."),
+    ],
+)
+def test_a_worker_that_outlives_its_branch_is_not_down(answers, is_heard, said):
+    lost = {"state": InstanceState.UNKNOWN, "lost_branch": "b2", "has_branch_left": True}
+    orphan = worker("w2", answers=answers, is_heard=is_heard, **lost)
+    cluster = ClusterFacts(now=0.0, instances=(replace(orphan, answer=None),))
+    found = with_cluster(diagnose(builders.facts(orphan, depth=0)), cluster)
+    assert found.verdict(has_muted=False).startswith(said)
+    assert not with_cluster(Diagnosis(), cluster).findings

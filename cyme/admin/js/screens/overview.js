@@ -273,7 +273,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
 }
 
 /** The totals begin anew when a branch starts. */
-function countedText(tasks) {
+function countedText(/** @type {Schema.TaskTotalsReply} */ tasks) {
   return tasks?.counted_s && tasks.counted_s < COUNTED_S ? duration(tasks.counted_s) : "10 minutes";
 }
 

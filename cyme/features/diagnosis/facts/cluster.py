@@ -146,6 +146,7 @@ class ClusterFactFinder(UseCases):
         now = self._clock.wall() - self._clock_behind_s(instance.owner)
         status = fresh.status
         application = self._find_application(instance, self._records.app(instance.app))
+        owner = self._peers.info(instance.owner)
         return WorkerFacts(
             model=self._workers.of_instance(instance, fresh),
             is_enabled=self._find.effective(instance).is_enabled is not False,
@@ -155,6 +156,7 @@ class ClusterFactFinder(UseCases):
             state_s=max(0.0, now - status.since) if status.since else 0.0,
             loading_s=LOADS_OF_START * application.load_took_s if application else 0.0,
             lost_branch=instance.owner if self._peers.is_absent(instance.owner) else "",
+            has_branch_left=owner is not None and owner.state is BranchState.LEFT,
             is_reported=status.state is not InstanceState.UNKNOWN or bool(status.since),
             heard_s=fresh.age_s or 0.0,
             changed_s=max(0.0, now - instance.updated_at),

@@ -79,8 +79,7 @@ _UNSENT: Final = frozenset({Cause.SCHEDULE_NOT_SENT, Cause.SCHEDULE_LATE})
 
 def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
-    down = tuple(each for each in facts.instances if each.instance not in brokers.orphans)
-    made = statements(CLUSTER_RULES, replace(facts, instances=down, of_brokers=brokers.findings))
+    made = statements(CLUSTER_RULES, replace(facts, of_brokers=brokers.findings))
     findings = (*brokers.findings, *(each for each in made if isinstance(each, Finding)))
     gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",) if facts.silent else ()
     cluster = Diagnosis(findings=findings, unknown=gaps, is_whole=not gaps)
@@ -156,15 +155,18 @@ def _is_well(worker: WorkerFacts) -> bool:
 
 
 def _instances_down(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield one finding for all instances of an app that are down in the same way."""
+    """Yield one finding for all instances of an app that are down in the same way.
+
+    A worker may outlive its branch, and only the diagnosis of its broker can ask it.
+    """
     alike: dict[object, list[WorkerFacts]] = {}
     named = _subjects(Cause.INSTANCE_NOT_RUNNING, facts.of_brokers)
     unusable = _unusable_brokers(facts.of_brokers)
-    for worker in facts.instances:
-        is_waiting = worker.state in _WAITING_FOR_BROKER and not worker.lost_branch
+    for worker in (each for each in facts.instances if not each.lost_branch):
+        is_waiting = worker.state in _WAITING_FOR_BROKER
         is_effect = is_waiting and facts.instance_brokers.get(worker.instance) in unusable
         if not (_is_well(worker) or is_effect or worker.instance in named):
-            key = worker.app, worker.state, worker.reason, worker.failure, worker.lost_branch
+            key = worker.app, worker.state, worker.reason, worker.failure
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():
         finding = instance_down(first)

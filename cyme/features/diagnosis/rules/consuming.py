@@ -11,7 +11,7 @@ from cyme.features.diagnosis.rules.case import Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Fallback
+from cyme.features.diagnosis.rules.rule import Fallback, Note
 from cyme.models.inspection import DEFAULT_QUEUE
 from cyme.models.status import InstanceState
 from cyme.text.words import counted, does, duration, listed
@@ -93,7 +93,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
         how = "has not been reported by its branch yet"
         advice = "This is normal just after an instance is created or moved. Ask again in a moment."
     if worker.lost_branch:
-        how = f"is on the branch {worker.lost_branch}, which has failed"
+        how = f"is on the branch {worker.lost_branch}, which has {_fate(worker)}"
         remedy = Remedy(RemedyAction.DESCRIBE_BRANCH, branch=worker.lost_branch)
         advice = (
             "If the branch has ended, start it again on its machine. If it runs, check the "
@@ -116,13 +116,24 @@ def instance_down(worker: WorkerFacts) -> Finding:
     )
 
 
-def instances_down(facts: Facts) -> Iterator[Fallback]:
+def _fate(worker: WorkerFacts) -> str:
+    return "stopped" if worker.has_branch_left else "failed"
+
+
+def instances_down(facts: Facts) -> Iterator[Fallback | Note]:
     """Yield the instances that are down, unless the findings of their queues name them."""
 
     def unless_listed(worker: WorkerFacts) -> Fallback:
         return Fallback(instance_down(worker), lambda it: worker.instance in it.instances)
 
-    return (unless_listed(it) for it in facts.concerned if it.state in FAILING and not it.runs)
+    for worker in facts.concerned:
+        if worker.lost_branch and (worker.runs or worker.is_heard):
+            yield Note(
+                f"no branch supervises {worker.instance}, as {worker.lost_branch} has "
+                f"{_fate(worker)}"
+            )
+        elif worker.state in FAILING and not worker.runs:
+            yield unless_listed(worker)
 
 
 def paused(facts: Facts) -> Iterator[Finding]:

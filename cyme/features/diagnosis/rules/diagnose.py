@@ -201,7 +201,6 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         is_whole=not (doubts or is_unchecked),
         late_steps_of=tuple(each.late_step_of for each in doubts if each.late_step_of),
         notes=tuple(each.text for each in notes),
-        orphans=tuple(it.instance for it in facts.workers if it.lost_branch and it.answer),
         basis=basis,
     )
 

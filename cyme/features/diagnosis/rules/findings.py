@@ -236,7 +236,6 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         has_basis: Without this mark, Cyme 0.7 discards ``basis``.
         notes: Clauses about what is no finding, and is still worth knowing.
         task_state: Where the task of a question is, unless a finding names that task.
-        orphans: The instances whose workers have answered, although their branch has failed.
     """
 
     findings: tuple[Finding, ...] = ()
@@ -252,7 +251,6 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
     has_basis: bool = True
     notes: tuple[str, ...] = ()
     task_state: str = ""
-    orphans: tuple[str, ...] = ()
 
     @property
     def waiting(self) -> int:
@@ -337,5 +335,4 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         backlogs=tuple(each for part in every for each in part.backlogs),
         basis=sum((part.basis for part in every), Basis()),
         notes=tuple(dict.fromkeys(text for part in every for text in part.notes)),
-        orphans=tuple(name for part in every for name in part.orphans),
     )

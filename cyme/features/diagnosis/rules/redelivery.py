@@ -96,7 +96,8 @@ def visibility_timeout(case: Case) -> Verdict:
                 continue
             # A task that retries itself has two copies for a moment. Its events count only one.
             deliveries = often.get(task.uuid, 1) if worker.is_heard else copies[task.uuid]
-            is_doubled = min(deliveries, copies[task.uuid]) > 1
+            # A lost connection delivers tasks again too.
+            is_doubled = min(deliveries, copies[task.uuid]) > 1 and not case.facts.dropped
             if is_doubled and worker.model.published_queues:  # each worker gets a broadcast once
                 is_doubled = sum(each.uuid == task.uuid for each in worker.tasks) > 1
             limit_s = task.visibility_timeout_s or _limit_s(case, worker)

@@ -34,7 +34,8 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
         state: The state of the instance, as its supervisor reports it.
         state_s: How long it has been in that state, in seconds.
         loading_s: How much of a start its application may need to load, in seconds.
-        lost_branch: Its branch if that has failed; else empty.
+        lost_branch: Its branch if that is absent; else empty.
+        has_branch_left: Whether that branch was stopped, and has not failed.
         heard_s: The age of the reported state, in seconds.
         changed_s: Seconds since the instance was changed, which is when its worker was updated.
         answer: Its own report; None if it did not answer.
@@ -57,6 +58,7 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
     loading_s: float = 0.0
     is_reported: bool = True  # whether its branch has reported a state since it got the instance
     lost_branch: str = ""
+    has_branch_left: bool = False
     heard_s: float = 0.0
     changed_s: float = 3600.0
     answer: WorkerAnswer | None = None
