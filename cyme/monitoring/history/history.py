@@ -79,10 +79,11 @@ T = TypeVar("T")
 
 
 class _Unwritten(Struct, frozen=True, gc=False):
-    """A task that waits to be written, and the round in which it was queued."""
+    """A task that waits to be written, and the round in which it was queued, with its start."""
 
     task: SeenTask
     round: int
+    since: float
 
 
 class TaskHistory:
@@ -126,6 +127,7 @@ class TaskHistory:
         self._runs: list[Run] = []
         self._unlisted: list[tuple[str, Run]] = []  # those without a row, and their queues
         self._round = 0
+        self._round_at = clock.wall()
         self._room = UNWRITTEN_MAX
         self.is_well = self.writer is not None
         self._thread: ThreadPool | None = None
@@ -198,9 +200,9 @@ class TaskHistory:
                 return
             task.is_unlisted = False  # it runs again
         before = self._unwritten.get(task.uuid)
-        queued_in = self._round if before is None else before.round
+        queued = (self._round, self._round_at) if before is None else (before.round, before.since)
         # Always create a new entry, because the previous one may be in the middle of a write.
-        self._unwritten[task.uuid] = _Unwritten(task, queued_in)
+        self._unwritten[task.uuid] = _Unwritten(task, *queued)
         if len(self._unwritten) > self._room:
             self._drop_some()
 
@@ -266,14 +268,16 @@ class TaskHistory:
         """Write the finished tasks, and the unfinished ones that have waited for a while."""
         with self._write_lock:
             self._round += 1
-            ready = [
-                each
-                for each in self._unwritten.values()
-                if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN
-            ]
+            self._round_at = complete_until = self.clock.wall()
+            ready = []
+            for each in self._unwritten.values():
+                if whole or each.task.is_over or self._round - each.round > ROUNDS_OPEN:
+                    ready.append(each)
+                else:
+                    complete_until = min(complete_until, each.since)
             batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
             ended = dict(self._spans)
-            spans = self.unwritten_spans()
+            spans = [*ended.values(), *(_cut(it, complete_until) for it in self.listening())]
             if not batches and self._has_other_work(is_listening=bool(spans)):
                 batches = [[]]
             for batch in batches:
@@ -411,6 +415,10 @@ class TaskHistory:
             return []
         paths = (self.writer.path, *map(self.store.path_of, self.answered()))
         return [each for each in paths if each.exists()]
+
+
+def _cut(span: Span, until: float) -> Span:
+    return span._replace(until=max(span.since, min(span.until, until)))
 
 
 def _has_passed(period_s: float, since: float, now: float) -> bool:

@@ -10,6 +10,7 @@ from cyme.monitoring.history import search, volume_file
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_charts import ChartFilter
@@ -104,6 +105,19 @@ def test_a_long_task_is_written_before_its_end(recorder, kind):
         recorder.history.write()
     assert recorder.unwritten() == set()
     assert recorder.queries.find(["u1"], timeout_s=5.0) == known
+
+
+def test_the_file_claims_no_time_whose_open_tasks_it_lacks(recorder, monkeypatch):
+    history = recorder.history
+    began_at = history.clock.wall()
+    history.listening = lambda: [Span(0.0, history.clock.wall())]
+    batches = []
+    monkeypatch.setattr(history.store, "write", batches.append)
+    recorder.hear("started", name="add")
+    history.clock.advance(8)
+    history.write()
+    history.write(whole=True)
+    assert [each.spans[0].until - began_at for each in batches] == [0, 8]
 
 
 def test_what_waits_is_written_at_the_end(recorder, tmp_path):
