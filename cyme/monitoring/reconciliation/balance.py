@@ -11,6 +11,9 @@ from msgspec import Struct
 DOUBT_S: Final = 0.8
 CONFIRM_S: Final = 3.0
 
+#: For so many seconds, only an exact report ends the time in which events may have been off.
+EARLY_S: Final = 30.0
+
 
 class Report(Struct, kw_only=True):
     """A reported count that waits for its events.
@@ -105,7 +108,9 @@ class Balance(Struct):
         if result.lost > 0:  # a loss is reported once
             overtaken = report.overtaken if report.overtaken < inf else 0
             self.excused = report.deficit - report.waiting + overtaken
-        if is_balanced or (result.lost > 0 and not report.waiting):
+        # A start that has overtaken the report may stand in for one from before events were on.
+        is_unsure = self.is_early and report.overtaken and report.at - self.balanced_at < EARLY_S
+        if (is_balanced and not is_unsure) or (result.lost > 0 and not report.waiting):
             self.balanced_at = report.at
             self.is_early = False
         return result

@@ -409,3 +409,15 @@ def test_it_leaves_none_if_it_was_idle_or_heard(worker, tasks):
     worker.beat(2)
     worker.wait(2 * ENDED_S)
     assert not worker.periods
+
+
+def test_a_start_that_overtakes_the_first_answer_does_not_turn_events_off_into_a_loss(worker):
+    worker.beat(is_start=True)
+    worker.start(fate="vanish")
+    worker.now += 2
+    first = worker.own_count()
+    worker.start()
+    worker.accounts.take_answer(NODE, first, Sends.FROM_NOW, worker.now)
+    worker.answer(2)
+    worker.answer(CONFIRM_S)
+    assert worker.periods == [Span(100, 104, Reason.EVENTS_OFF)]

@@ -223,7 +223,7 @@ def tasks_left_behind(facts: Facts) -> Iterator[Doubt | Note]:
             waits = "if the worker was killed, the task waits for the visibility_timeout"
             yield Doubt(f"whether {task.uuid} still runs ({last_seen(task)}; {waits})")
         else:
-            yield Note(last_seen(task))
+            yield Note(last_seen(task), may_be_loss=task.may_run)
 
 
 def last_seen(task: LeftTask) -> str:
