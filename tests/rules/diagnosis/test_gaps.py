@@ -44,6 +44,7 @@ def test_a_delivery_is_unclaimed_if_it_is_old_and_no_event_places_it():
     broker.add_event("received", "held")
     broker.add_event("received", "returned")
     broker.add_event("requeued", "returned")
+    broker.add_event("sent", "unheard")
     ages_s = {"held": 99.0, "returned": 99.0, "unheard": 99.0, "new": 1.0}
     deliveries = [
         DeliveredTask(uuid=uuid, name="mail", queue="orders", delivered_at=broker.now - age_s)

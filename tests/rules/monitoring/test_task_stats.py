@@ -4,6 +4,7 @@ from hypothesis import strategies as st
 
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.monitoring import recent_tasks, task_counts, task_metrics, task_stats
+from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.task_counts import OTHER
 from cyme.monitoring.task_metrics import QUEUE_NAME_WAIT_S, UNKNOWN
 from cyme.monitoring.task_stats import TaskLedger
@@ -397,3 +398,9 @@ def test_the_totals_say_how_long_the_branch_has_counted():
     ledger.note_connection(NOW + 30)
     assert ledger.totals(NOW + 40).counted_s == 40
     assert merged_totals([ledger.totals(NOW + 9000), TaskLedger().totals(NOW)]).counted_s == 600
+
+
+def test_a_stored_task_gives_way_to_its_next_event():
+    ledger = entered(task_event("started", "heard"))
+    ledger.stored = {uuid: SeenTask(uuid, TaskEventKind.STARTED) for uuid in ("heard", "quiet")}
+    assert [each.uuid for each in ledger.stored_tasks()] == ["quiet"]

@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.models.inspection import OutboxReport, OwnCount
-from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.running_workers import Announcement, RunningWorker, WorkerProfile
 from cyme.models.task_events import OwnState, Statement, WorkerEvent
 from cyme.monitoring import task_metrics
 from cyme.monitoring.heard_workers import WorkerRecord
@@ -140,3 +140,10 @@ def test_missing_starts_are_lost_only_when_a_much_later_report_still_lacks_them(
         reconciliation.take_answer("w1@b1", count, Sends.FROM_START, at)
         losses.append({each.reason for each in reconciliation.pop_losses()})
     assert losses == [set(), set(), {"events-lost"}]
+
+
+def test_the_open_tasks_of_a_worker_that_shuts_down_are_its_first_problem():
+    leaving = RunningWorker(node="w1@pod", unfinished=2, failures={"NotRegistered": 1})
+    assert (
+        leaving.problems[0] == "It has begun to shut down, and has not reported the end of 2 tasks."
+    )
