@@ -376,6 +376,7 @@ class Collected:
             self.history.note_span(span)
         self._since = None
         self.ledger.reconciliation.begin(inf)
+        self._record_losses()
 
     # --- a change of the leader (``handover``) --------------------------------------------------
 

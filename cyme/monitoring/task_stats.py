@@ -278,7 +278,8 @@ class TaskLedger:
             worker.record_failure(self.metrics.error_label(event.exception))
         if not worker.has_consumed:
             is_refused = exception_class(event.exception) in REFUSALS
-            worker.has_consumed = is_refused or bool(task.received_at or task.started_at)
+            # The record of a task may have a start that only the former leader has heard.
+            worker.has_consumed = is_refused or task.is_joined or event.kind in {RECEIVED, STARTED}
         return worker
 
     def _record_concluded(self, task: SeenTask, worker: WorkerRecord) -> None:

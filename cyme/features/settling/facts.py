@@ -21,9 +21,11 @@ from cyme.models.branches import BranchState
 from cyme.models.inspection import Inspection
 from cyme.models.names import direct_queue
 from cyme.models.records import BranchId, Broker, Instance
+from cyme.models.running_workers import RunningWorker
 from cyme.models.task_events import LOST, RECEIVED, RETRIED, STARTED
 from cyme.models.workers import TaskHolders
 from cyme.monitoring.collected import Collected
+from cyme.monitoring.heard_workers import WorkerRecord
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_task import SeenTask
@@ -109,7 +111,7 @@ class SettlingFacts(UseCases):
         by_node = {it.node: ledger.worker(it.node) or it for it in by_id.values()}
         url = collected.broker.masked_url
         rows = (each for each in self._queue_monitor.known() if each.broker == url)
-        running = self._workers.on(collected.broker)
+        running = self._running(collected.broker, by_id)
         return Signs(
             now=self._clock.wall(),
             missed_at=ledger.ends_missed_at,
@@ -118,7 +120,7 @@ class SettlingFacts(UseCases):
             started=started,
             delayed=ledger.reconciliation.lacking_since(inf),
             connected={each.node for each in running},
-            quiet={each.id for each in running if each.is_quiet},
+            connected_ids={each.id for each in running if not each.is_supervised},
             shared={
                 *self._workers.coverage.shared,
                 *(each.node for each in by_id.values() if each.shares_name),
@@ -127,6 +129,18 @@ class SettlingFacts(UseCases):
             filled={each.name for each in rows if each.depth != 0 and not each.is_missing},
             purged_at=ledger.purged_at,
         )
+
+    def _running(self, broker: Broker, holders: Mapping[str, WorkerRecord]) -> list[RunningWorker]:
+        """Return the workers that run. A survey first looks for a holder that has fallen silent."""
+        running = self._workers.on(broker)
+        now = self._clock.wall()
+        unchecked = (
+            it for it in running if it.id in holders and not (it.is_supervised or it.is_quiet)
+        )
+        if not any(holders[each.id].is_silent(now) for each in unchecked):
+            return running
+        self._workers.unsupervised_on(broker, is_fresh=True)
+        return self._workers.on(broker)
 
     def _instance_of(self, node: str) -> Instance | None:
         return self._records.instance_or_tombstone(node.partition("@")[0])

@@ -252,6 +252,11 @@ class CountedWorker(Struct):
                 self.losses.note_off(since, arrivals.heard_at)
         arrivals.first_beat = None
 
+    def note_early_runs(self) -> None:
+        """Record the tasks from before its events were on, when no report can confirm them."""
+        if self.balance and (report := self.pending) and report.overdue and report.is_early:
+            self.losses.note_off(self.balance.balanced_at, report.at)
+
     def overdue(self, for_s: float, now: float) -> int:
         """Return how many starts have been overdue for some seconds."""
         report = self.pending

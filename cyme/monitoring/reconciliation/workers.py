@@ -32,6 +32,7 @@ class Reconciliation:
         """Excuse all deficits, after a gap of the branch. ``now`` is ``inf`` while that lasts."""
         self._since = now
         for worker in self._workers.values():
+            worker.note_early_runs()
             worker.balance = None
 
     def take(self, events: Iterable[TaskEvent | WorkerEvent], now: float) -> None:

@@ -24,6 +24,7 @@ class Watch(Fleet):
         self.began_at = self.clock.wall() - 1000
         self.listed_tasks = ()
         self.answers(queues=("orders",), acks_late={"pay": False, "ship": True})
+        self.profile = self.surveys.workers[NODE]
         self.counts(0)
         self.surveys_after(0.0)
 
@@ -37,6 +38,7 @@ class Watch(Fleet):
 
     def after(self, rounds, *uuids, answers=True):
         """Let the branch look some times, and return the states of some tasks."""
+        self.surveys.workers = {NODE: self.profile} if answers else {}
         for _ in range(rounds):
             self.clock.advance(LOOK_PERIOD_S)
             uptime_s = self.clock.wall() - self.began_at
@@ -126,6 +128,20 @@ def test_the_survey_tells_which_tasks_of_a_dead_worker_are_lost(watch):
     watch.counts(3, period_s=2.0)
     assert watch.after(1, "pay", "ship", "other", answers=False) == ["LOST", "PENDING", "PENDING"]
     assert [watch.task(each).exception is None for each in ("ship", "other")] == [True, False]
+
+
+def test_a_frozen_worker_loses_its_task_only_with_its_connection(watch):
+    watch.declare("orders")
+    watch.starts("a")
+    watch.clock.advance(1)
+    watch.counts(1, period_s=2.0)
+    watch.surveys.silent = {NODE}
+    assert watch.after(7, "a", answers=False) == ["STARTED"]
+    reasons = [each.reason for each in watch.service.diagnoses.why().findings]
+    assert f"1 task may be lost with {NODE}, which is silent and still connected." in reasons
+    watch.surveys.silent = set()
+    watch.surveys_after(70.0)
+    assert watch.after(1, "a", answers=False) == ["LOST"]
 
 
 def test_the_last_tasks_of_a_busy_worker_may_have_ended(watch):

@@ -421,3 +421,11 @@ def test_a_start_that_overtakes_the_first_answer_does_not_turn_events_off_into_a
     worker.answer(2)
     worker.answer(CONFIRM_S)
     assert worker.periods == [Span(100, 104, Reason.EVENTS_OFF)]
+
+
+def test_a_branch_that_stops_listening_names_the_tasks_from_before_the_events_were_on(worker):
+    worker.beat(is_start=True)
+    worker.start(fate="vanish")
+    worker.answer(2, Sends.FROM_NOW)
+    worker.accounts.begin(worker.now)
+    assert worker.periods == [Span(100, 102, Reason.EVENTS_OFF)]

@@ -404,3 +404,10 @@ def test_a_stored_task_gives_way_to_its_next_event():
     ledger = entered(task_event("started", "heard"))
     ledger.stored = {uuid: SeenTask(uuid, TaskEventKind.STARTED) for uuid in ("heard", "quiet")}
     assert [each.uuid for each in ledger.stored_tasks()] == ["quiet"]
+
+
+def test_the_end_of_an_adopted_task_does_not_show_that_its_worker_consumes():
+    ledger = TaskLedger()
+    ledger.recents.adopt(entered(task_event("started")).recents.find("u"))
+    ledger.take(task_event("succeeded", at=NOW + 9), NOW + 9)
+    assert [each.only_finishes for each in ledger.workers(NOW + 9)] == [True]

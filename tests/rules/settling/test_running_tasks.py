@@ -155,7 +155,7 @@ def test_only_a_task_that_was_acknowledged_early_is_lost(late, state):
 
 def test_a_silent_worker_may_be_frozen_while_it_keeps_its_connection():
     scene = died()
-    connected = {"quiet": {scene.quiet().task.worker_id}}
+    connected = {"connected_ids": {scene.quiet().task.worker_id}}
     assert scene.state(signs=connected) == "stays"
     assert scene.wait(FROZEN_S_MAX).state(signs=connected) == "lost"
 

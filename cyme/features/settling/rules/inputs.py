@@ -50,7 +50,7 @@ class Signs(Struct, frozen=True, kw_only=True):
         released: The tasks that an earlier look has found ended without an event.
         delayed: The node names whose events wait in an outbox.
         connected: The node names of the workers that are known to run.
-        quiet: The ids of the silent workers whose connections have not been found closed.
+        connected_ids: The ids of those among them that no branch has started.
         shared: The node names that several workers have, so an answer may be from any of them.
         silent_names: The names of the tasks that have ended without an event before.
         filled: The queues that had messages at their last poll, or that could not be read.
@@ -65,7 +65,7 @@ class Signs(Struct, frozen=True, kw_only=True):
     released: Container[str] = ()
     delayed: Container[str] = ()
     connected: Container[str] = ()
-    quiet: Container[str] = ()
+    connected_ids: Container[str] = ()
     shared: Container[str] = ()
     silent_names: Container[str] = ()
     filled: Container[str] = ()

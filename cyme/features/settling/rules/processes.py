@@ -141,7 +141,7 @@ def _has_fallen_silent(held: QuietTask, worker: WorkerRecord, now: float) -> boo
 
 
 def _may_be_frozen(worker: WorkerRecord, signs: Signs) -> bool:
-    is_connected = worker.id in signs.quiet and not worker.is_followed
+    is_connected = worker.id in signs.connected_ids and not worker.is_followed
     return is_connected and signs.now - worker.seen_at < FROZEN_S_MAX
 
 
