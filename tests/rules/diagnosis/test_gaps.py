@@ -3,10 +3,12 @@
 import pytest
 
 from cyme.features.diagnosis.rules import seen
+from cyme.features.diagnosis.rules.case import STANDSTILL_S
 from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Finding
 from cyme.features.diagnosis.rules.inputs import QueueFacts
+from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DeliveredTask
 from cyme.models.running_workers import RunningWorker
@@ -148,3 +150,10 @@ def test_a_double_delivery_after_an_outage_is_not_blamed_on_the_visibility_timeo
     known = facts(twice, depth=0, kind=REDIS)
     assert diagnose(known).stuck
     assert not diagnose(replace(known, dropped=(Span(NOW - 9, NOW - 8, "not-recorded"),))).stuck
+
+
+@pytest.mark.parametrize(("back_s", "is_doubted"), [(1.0, True), (STANDSTILL_S, False)])
+def test_a_worker_only_seems_idle_just_after_an_outage(back_s, is_doubted):
+    known = facts(dropped=(Span(NOW - 99, NOW - back_s, "not-recorded"),))
+    stalled = Finding(cause=Cause.CONSUMER_STALLED, reason="w1 takes nothing.")
+    assert rests_on_gap(known, stalled) is is_doubted

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from cyme.features.diagnosis.rules.case import cases_of, names
+from cyme.features.diagnosis.rules.case import STANDSTILL_S, cases_of, names
 from cyme.features.diagnosis.rules.consuming import strangers
 from cyme.features.diagnosis.rules.findings import (
     ASK_AGAIN,
@@ -136,7 +136,9 @@ def rests_on_gap(facts: Facts, statement: Statement) -> bool:
 
 
 def _may_lack_events(facts: Facts) -> bool:
-    return _is_blind(facts) or facts.has_overdue_events or facts.outage is not None
+    outages = (each for each in facts.dropped if each.reason == Reason.NOT_RECORDED)
+    is_just_back = any(facts.age(each.until) < STANDSTILL_S for each in outages)
+    return _is_blind(facts) or facts.has_overdue_events or facts.outage is not None or is_just_back
 
 
 # --- events and copies that do not arrive --------------------------------------------------------
