@@ -35,7 +35,6 @@ from cyme.features.diagnosis.rules import (
     restarts,
     silence,
     slots,
-    stranded,
     timed,
     unmanaged,
     unreported,
@@ -58,7 +57,14 @@ from cyme.features.diagnosis.rules.rule import (
     statements,
 )
 from cyme.features.diagnosis.rules.watched_advice import for_watched
-from cyme.features.diagnosis.rules.work import discarded, harm, kept_data, policies, stopped
+from cyme.features.diagnosis.rules.work import (
+    discarded,
+    harm,
+    kept_data,
+    policies,
+    stopped,
+    stranded,
+)
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
 from cyme.values import replace

@@ -17,7 +17,7 @@ from cyme.features.diagnosis.rules.case import more_slots
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.features.diagnosis.rules.remedies import RemedyAction
-from cyme.features.diagnosis.rules.stranded import tasks_stranded
+from cyme.features.diagnosis.rules.work.stranded import tasks_stranded
 from cyme.models.broker import REDIS
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
