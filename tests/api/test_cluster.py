@@ -123,7 +123,7 @@ def test_vitals_report_branches_instances_queues_and_tasks(branch):
     own = {"load": 1.5, "hub_lag_s": 0.25, "instances": 1, "memory_bytes": 90_000_000}
     assert vitals["branches"]["branch1"] == own
     assert set(vitals["tasks"]) == {
-        "rate", "failure_rate", "succeeded", "failed", "retried", "series"
+        "rate", "failure_rate", "succeeded", "failed", "retried", "series", "counted_s"
     }  # fmt: skip
     assert (vitals["alerts"], vitals["missing"]) == ([], ["branch2"])
 

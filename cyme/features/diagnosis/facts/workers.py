@@ -130,7 +130,7 @@ class WorkerFactFinder(UseCases):
         stranded = seen.stranded(unlisted, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
-        unclaimed = seen.unclaimed(unlisted, with_stored, now, name_of, returning)
+        unclaimed = seen.unclaimed(unlisted, with_stored, now, self._name_of, returning)
         quiet = {it.id for it in watched if it.is_quiet and it.node not in inspection.workers}
         frozen = (seen.in_trouble(it, now, name_of) for it in seen.frozen(ledger, quiet, now))
         known_tasks = self._known_tasks(asked, workers)
@@ -188,6 +188,10 @@ class WorkerFactFinder(UseCases):
             periodic=self._outcome_facts.periodic(apps),
             doubled=doubled,
         )
+
+    def _name_of(self, node: str) -> str:
+        """Unlike a question, this also knows a watched worker that had ended before the start."""
+        return seen.instance_of(node) if self._workers.is_supervised(node) else node
 
     def _by_app(
         self, broker: Broker, watched: Iterable[RunningWorker]
