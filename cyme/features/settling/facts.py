@@ -134,10 +134,9 @@ class SettlingFacts(UseCases):
         """Return the workers that run. A survey first looks for a holder that has fallen silent."""
         running = self._workers.on(broker)
         now = self._clock.wall()
-        unchecked = (
-            it for it in running if it.id in holders and not (it.is_supervised or it.is_quiet)
-        )
-        if not any(holders[each.id].is_silent(now) for each in unchecked):
+        # A solo worker falls silent with each long task, and a quiet one has missed a survey.
+        unchecked = (it for it in running if not (it.is_supervised or it.is_solo or it.is_quiet))
+        if not any(holders[it.id].is_silent(now) for it in unchecked if it.id in holders):
             return running
         self._workers.unsupervised_on(broker, is_fresh=True)
         return self._workers.on(broker)
