@@ -33,7 +33,12 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.features.diagnosis.rules.scope import Scope
-from cyme.features.diagnosis.rules.task_states import about_task, over, unlocated
+from cyme.features.diagnosis.rules.task_states import (
+    over,
+    unlocated,
+    with_task_state,
+    without_other_tasks,
+)
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.rules.timetable import Key, key_of
 from cyme.features.schedules.runs import ScheduleRuns, queue_of
@@ -218,7 +223,7 @@ class Diagnoses(UseCases):
             lacking = sorted({*late, *(() if seen else self._subjects.absent_branches())})
             if lacking and (seen is None or seen.state != TaskState.SUCCESS):
                 diagnosis = _without_records(diagnosis, lacking, is_located=bool(seen or queues))
-            return about_task(diagnosis, subject, seen.name if seen else "")
+            return with_task_state(diagnosis, subject)
         left_s = self._deadlines.left_s(deadline)
         if queues or self._subjects.is_task_name(subject):
             return self._ask(self._subjects.wherever(queues), left_s)
@@ -247,7 +252,10 @@ class Diagnoses(UseCases):
         diagnosis = self._ask(
             self._subjects.wherever(queues, app), self._deadlines.left_s(deadline), task=uuid
         )
-        return replace(diagnosis, state=diagnosis.state or unlocated(seen, self._clock.wall()))
+        if diagnosis.state:  # the event leader has found it, and has chosen its findings
+            return diagnosis
+        diagnosis = without_other_tasks(diagnosis, uuid, seen.name if seen else "")
+        return replace(diagnosis, state=unlocated(seen, self._clock.wall()))
 
     def _on_earlier_worker(self, task: TaskSighting) -> str:
         """Return a sentence if a task runs on a worker that a restart has replaced; else empty."""

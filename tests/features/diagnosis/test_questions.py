@@ -179,6 +179,15 @@ def test_a_task_that_has_ended_keeps_only_the_findings_that_name_it(shop, diagno
     assert found.state.endswith("KeyError(1).")
 
 
+@pytest.mark.parametrize(("state", "is_kept"), [("It was never sent.", True), ("", False)])
+def test_a_finding_about_another_task_stays_if_the_leader_has_chosen_it(
+    diagnoses, leader, state, is_kept
+):
+    broken = Finding(cause=Cause.WORKFLOW_BROKEN, reason="So.", name="pay", tasks=("earlier",))
+    leader.return_value = Diagnosis(findings=(broken,), state=state)
+    assert diagnoses.why(str(uuid4())).stuck is is_kept
+
+
 @pytest.mark.parametrize(
     ("kinds", "node", "held", "is_there"),
     [

@@ -3,14 +3,15 @@
 import pytest
 
 from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.task_states import about_task
+from cyme.features.diagnosis.rules.task_states import with_task_state, without_other_tasks
 
 MANY = tuple(map(str, range(TASKS_MAX)))
 
 
 def answer(cause, **fields):
     finding = Finding(cause=cause, reason="It is so.", **fields)
-    return about_task(Diagnosis(findings=(finding,), state="It waits."), "t1", "mail")
+    diagnosis = Diagnosis(findings=(finding,), state="It waits.")
+    return with_task_state(without_other_tasks(diagnosis, "t1", "mail"), "t1")
 
 
 @pytest.mark.parametrize(

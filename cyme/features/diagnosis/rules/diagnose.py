@@ -56,6 +56,7 @@ from cyme.features.diagnosis.rules.rule import (
     for_each_queue,
     statements,
 )
+from cyme.features.diagnosis.rules.task_states import without_other_tasks
 from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.features.diagnosis.rules.work import (
     discarded,
@@ -293,7 +294,7 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
     about = tuple(each for each in queues.findings if task.uuid in each.tasks)
     if task.holding is Holding.RESERVED:
         return replace(
-            without_effects(queues),
+            without_other_tasks(without_effects(queues), task.uuid, task.name),
             state=f"{worker.instance} has reserved it, and runs other tasks first.",
         )
     if task.holding is Holding.SCHEDULED:

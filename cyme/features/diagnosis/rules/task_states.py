@@ -63,11 +63,15 @@ def unlocated(task: TaskSighting | None, now: float) -> str:
     return f"{worker} {step} it {ago} ago. Cyme cannot tell yet whether it has ended."
 
 
-def about_task(diagnosis: Diagnosis, uuid: str, name: str) -> Diagnosis:
-    """Leave out the findings about other tasks. ``name`` is empty if it is not known."""
+def with_task_state(diagnosis: Diagnosis, uuid: str) -> Diagnosis:
+    is_named = any(uuid in each.tasks for each in diagnosis.findings)
+    return replace(diagnosis, task_state="" if is_named else diagnosis.state)
+
+
+def without_other_tasks(diagnosis: Diagnosis, uuid: str, name: str) -> Diagnosis:
+    """Keep what may hold up a task that waits. ``name`` is empty if it is not known."""
     findings = tuple(each for each in diagnosis.findings if _may_concern(each, uuid, name))
-    is_named = any(uuid in each.tasks for each in findings)
-    return replace(diagnosis, findings=findings, task_state="" if is_named else diagnosis.state)
+    return replace(diagnosis, findings=findings)
 
 
 def _may_concern(finding: Finding, uuid: str, name: str) -> bool:
