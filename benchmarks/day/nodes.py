@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,7 +46,11 @@ class Node:
         return process
 
     def server(self) -> psutil.Process:
-        return psutil.Process(int(self._file("pid").read_text()))
+        # RabbitMQ writes the file again while it starts, and it is empty then for a moment.
+        deadline = time.monotonic() + TIMEOUT_S
+        while not (pid := self._file("pid").read_text()) and time.monotonic() < deadline:
+            time.sleep(0.01)
+        return psutil.Process(int(pid))
 
     def call(self, function: str) -> None:
         """Call a function as ``rabbitmqctl`` does, which needs seconds of a processor to start."""

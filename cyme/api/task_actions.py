@@ -9,17 +9,30 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 
 from cyme.api.history.task_filters import ChosenTaskParameters, TaskFilterParameters, wanted_tasks
-from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Name, Text, whole
+from cyme.api.inputs import (
+    Delay,
+    Expiry,
+    Flag,
+    JsonList,
+    JsonObject,
+    Moment,
+    Name,
+    Text,
+    Texts,
+    whole,
+)
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.errors import InvalidRequest
 from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S
 from cyme.features.limits.per_worker import LIMITS, TaskType
+from cyme.features.retrying.corrections import RERUN_TIMEOUT_S
+from cyme.features.retrying.rules import RerunOptions
 from cyme.features.retrying.use_cases import RATE_DEFAULT
-from cyme.features.sending.corrections import corrected
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.access import Role
+from cyme.text.corrections import Correction
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
 Rate = Annotated[
@@ -44,21 +57,39 @@ class SendParameters(Struct, kw_only=True):
 class CorrectionParameters(Struct, kw_only=True):
     """``args`` replace all positional arguments, and ``kwargs`` only those that they name.
 
-    ``dry_run`` sends nothing, and returns the task as Cyme has recorded it.
+    ``positions`` replace single positional arguments, as ``{"2": "EUR"}`` does the second. ``drop``
+    removes keyword arguments. A mask keeps the value at its place. ``force`` is that of a retry.
+    ``dry_run`` sends nothing, and returns the task as Cyme may show it.
     """
 
     args: JsonList | None = None
+    positions: JsonObject | None = None
     kwargs: JsonObject | None = None
+    drop: Texts | None = None
     queue: Text | None = None
+    force: Flag = False
     dry_run: Flag = False
 
 
 class RetryParameters(ChosenTaskParameters, kw_only=True):
-    """The failed tasks to run again, and how many to send per second."""
+    """The failed tasks to run again, and how many to send per second.
+
+    ``anew`` also sends the tasks without a kept message, from their recorded arguments. ``force``
+    also sends those that an earlier request may have sent before it was cut off.
+    """
 
     limit: Count = SELECTED_MAX
     rate: Rate = RATE_DEFAULT
+    anew: Flag = False
+    force: Flag = False
     dry_run: Flag = False
+
+
+class RetryByIdParameters(Struct, kw_only=True):
+    """The same options as in a retry by filter."""
+
+    anew: Flag = False
+    force: Flag = False
 
 
 class CancelParameters(Struct, kw_only=True):
@@ -91,11 +122,21 @@ class TaskSentReply(Struct, frozen=True):
     uuid: str
 
 
+class RerunReply(Struct, frozen=True, kw_only=True):
+    """Who has run a failure again, when, and under which id."""
+
+    successor: str
+    by: str
+    at: datetime
+
+
 class CorrectionReply(Struct, frozen=True, kw_only=True):
-    """A corrected task. ``uuid`` is its new id, or null after a dry run.
+    """A corrected task. ``uuid`` is the id under which it runs, or null after a dry run.
 
     Only a dry run has ``args`` and ``kwargs``, unless Cyme has not recorded them. A mask stands for
-    each argument that it has masked, knows only in part, or cannot write as JSON.
+    each argument that is masked, known only in part, or no JSON. With ``is_kept``, the task comes
+    from its kept message, and its workflow goes on. With ``is_in_chord``, the callback of its chord
+    needs a continue. With ``is_repeated``, an earlier request has sent it, as ``rerun`` says.
     """
 
     uuid: str | None
@@ -104,6 +145,10 @@ class CorrectionReply(Struct, frozen=True, kw_only=True):
     args: Sequence[Any] | None
     kwargs: Mapping[str, Any] | None
     queue: str | None
+    is_kept: bool
+    is_in_chord: bool
+    is_repeated: bool
+    rerun: RerunReply | None
 
 
 class ChosenTaskReply(Struct, frozen=True, kw_only=True):
@@ -118,7 +163,10 @@ class ChosenTaskReply(Struct, frozen=True, kw_only=True):
 class TaskRetryReply(Struct, frozen=True, kw_only=True):
     """The progress of a retry on one broker. ``not_kept`` is known only at its end.
 
-    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them.
+    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them. ``recorded`` of
+    the tasks without a kept message can be sent ``anew``. Beside the ``matched`` ones, it leaves
+    out the ``expected`` errors, and the ``repeated`` failures that were run again already. A retry
+    by id names its ``rerun``, or the earlier one.
     """
 
     id: str
@@ -142,6 +190,11 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     cancelled: int
     gave_way: int
     tasks: Sequence[ChosenTaskReply]
+    repeated: int
+    expected: int
+    recorded: int
+    anew: bool
+    rerun: RerunReply | None
 
 
 class RetriedReply(Struct, frozen=True):
@@ -251,6 +304,7 @@ class TaskActionsResource(Resource):
             wanted_tasks(req, self._service),
             rate=req.given["rate"],
             dry_run=req.given["dry_run"],
+            options=_options(req),
             **req.call,
         )
         return [reply(TaskRetryReply, each) for each in retries]
@@ -261,10 +315,17 @@ class TaskActionsResource(Resource):
         stopped = self._service.task_retries.stop_all(**req.call)
         return [reply(TaskRetryReply, each) for each in stopped]
 
-    @operation("Run a failed task again", "POST /cluster/tasks/{task}/retry", statuses=(202,))
+    @operation(
+        "Run a failed task again",
+        "POST /cluster/tasks/{task}/retry",
+        takes=RetryByIdParameters,
+        statuses=(202,),
+    )
     def retry(self, req: ApiRequest, task: str) -> RetriedReply:
         """Run a failed task again, or the failed tasks of the group with that id."""
-        retries = self._service.retries_by_id.retry(task, **req.call)
+        retries = self._service.retries_by_id.retry(
+            task, _options(req), caller=req.caller, timeout_s=RERUN_TIMEOUT_S
+        )
         return RetriedReply(task, [reply(TaskRetryReply, each) for each in retries])
 
     @operation(
@@ -274,17 +335,29 @@ class TaskActionsResource(Resource):
         statuses=(200, 202),
     )
     def correct(self, req: ApiRequest, task: str) -> CorrectionReply:
-        """Send a new task with the name and the other arguments of a failed one."""
+        """Run a failed task again, and change only the arguments that the request names."""
         corrections = self._service.corrections
         if req.given["dry_run"]:
+            call, is_kept = corrections.call_of(task, **req.call)
             req.resp.status = 200
-            return reply(CorrectionReply, corrections.call_of(task, caller=req.caller), uuid=None)
-        changes = {name: req.given.get(name) for name in ("args", "kwargs", "queue")}
-        call = corrected(corrections.call_of(task, caller=req.caller), **changes)
-        uuid = corrections.send(call, **req.call)
+            unsent = {"uuid": None, "rerun": None, "is_repeated": False, "is_in_chord": False}
+            return reply(CorrectionReply, call, is_kept=is_kept, **unsent)
+        names = ("args", "positions", "kwargs", "drop", "queue")
+        correction = Correction.of(task, **{name: req.given.get(name) for name in names})
+        corrected = corrections.correct(
+            correction, force=req.given["force"], caller=req.caller, timeout_s=RERUN_TIMEOUT_S
+        )
         req.resp.status = 202
-        # A reply must not repeat the secrets that the caller has entered.
-        return reply(CorrectionReply, call, uuid=uuid, args=None, kwargs=None)
+        return reply(
+            CorrectionReply,
+            corrected,
+            uuid=corrected.rerun.successor,
+            app=corrected.task.app,
+            name=corrected.task.name,
+            queue=correction.queue or corrected.task.queue,
+            args=None,  # a reply must not repeat the secrets that the caller has entered
+            kwargs=None,
+        )
 
     @operation(
         "Cancel tasks", "POST /cluster/tasks/cancel", takes=CancelAllParameters, statuses=(200, 202)
@@ -318,6 +391,10 @@ class TaskActionsResource(Resource):
             timeout_s=CANCEL_TIMEOUT_S,
         )
         return reply(CancelledReply, cancelled)
+
+
+def _options(req: ApiRequest) -> RerunOptions:
+    return RerunOptions(anew=req.given["anew"], force=req.given["force"])
 
 
 def _task_type(task: TaskType, note: str = "") -> TaskTypeReply:

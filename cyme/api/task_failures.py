@@ -77,10 +77,11 @@ class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
 class TaskFailuresResource(Resource):
     @operation("List failed tasks by cause", "GET /cluster/failures", takes=FailureParameters)
     def list_failures(self, req: ApiRequest) -> FailuresReply:
-        """Group the failed tasks by exception class and by the location in the code."""
+        """Group the failures that nobody has run again, by exception class and by location."""
         task_filter = wanted_tasks(req, self._service)
         task_filter = replace(task_filter, states=task_filter.states or (str(TaskState.FAILURE),))
-        groups = grouped(self._service.task_reports.matching(task_filter))
+        failed = list(self._service.task_reports.matching(task_filter))
+        groups = grouped(self._service.task_reports.still_open(failed))
         hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]
         records = self._service.account_reports.totals({app for each in shown for app in each.apps})
@@ -97,8 +98,7 @@ class TaskFailuresResource(Resource):
             )
             for each in shown
         ]
-        counted = sum(each.count for each in groups)
-        is_complete = len(groups) <= GROUPS_MAX and counted < task_filter.limit
+        is_complete = len(groups) <= GROUPS_MAX and len(failed) < task_filter.limit
         fields = {"groups": replies, "is_complete": is_complete, "since": since, "until": until}
         return reply(FailuresReply, fields)
 

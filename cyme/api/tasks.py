@@ -182,6 +182,7 @@ class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
     next attempt: Celery's ``retry``, the ``operator`` ``next_by`` at ``next_at``, a ``redelivery``
     by the broker, or ``unknown``. A gap in ``number`` is attempts that the history has dropped.
     ``release`` is the name that its worker reports, and ``release_number`` that of a deploy.
+    ``next_uuid`` is the new id, if the operator has sent the task under one.
     """
 
     number: int
@@ -196,6 +197,7 @@ class AttemptReply(msgspec.Struct, frozen=True, kw_only=True):
     next_cause: str | None
     next_by: str | None
     next_at: datetime | None
+    next_uuid: str | None
 
 
 _Detailed = with_fields(Shown.ALONE, SeenTaskReply)
@@ -211,11 +213,12 @@ class TaskDetailsReply(_Detailed, frozen=True, kw_only=True):  # type: ignore[mi
     in the queue.
 
     ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because
-    the history of a branch could not be read.
+    the history of a branch could not be read. ``successor`` is the new id of its latest failure.
     """
 
     attempts: Sequence[AttemptReply]
     are_attempts_whole: bool
+    successor: str | None
     waited_s: float | None
     children: Sequence[ChildReply]
     siblings: ProgressReply | None
@@ -330,6 +333,7 @@ class TasksResource(Resource):
             seen,
             attempts=_attempts(attempts, shows_tracebacks=req.caller.sees_values),
             are_attempts_whole=are_whole,
+            successor=self._service.task_reports.successor_of(seen),
             waited_s=seen.waited_s,
             wait_note=_NOT_SENT if seen.sent_at is None and seen.due_at is None else None,
             children=[reply(ChildReply, each._asdict()) for each in relatives.children],

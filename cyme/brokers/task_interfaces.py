@@ -30,7 +30,15 @@ from cyme.models.tasks import (
     TaskRequest,
     WebhookRequest,
 )
+from cyme.text.corrections import Correction
 from cyme.values import repr_without
+
+
+class Corrected(Struct, frozen=True):
+    """A correction, and the id under which the task is sent."""
+
+    correction: Correction
+    successor: str
 
 
 class FailedTask(Struct, frozen=True):
@@ -41,12 +49,14 @@ class FailedTask(Struct, frozen=True):
         failed_at: When it failed, seconds since 1970 UTC by the clock of its worker.
         message: The message as the broker stores it.
         queue: Where it failed, if a pass may also yield its failures in other queues; else empty.
+        corrected: How to change it when it is sent.
     """
 
     id: str
     failed_at: float
     message: object
     queue: str = ""
+    corrected: Corrected | None = None
 
     __repr__ = repr_without("message")
 
@@ -59,8 +69,10 @@ class FailedTasks(Protocol):
         refused: The ids of tasks that no queue accepts any more; they are still kept.
         vanished: The ids of tasks whose copies were gone when their turn came.
         unsure: The ids of tasks that were sent, but that the broker has not confirmed yet.
+        is_atomic: Whether the broker sends a task and removes its kept message in one step.
     """
 
+    is_atomic: bool
     sent: set[str]
     refused: set[str]
     vanished: set[str]
@@ -77,7 +89,11 @@ class FailedTasks(Protocol):
         """With ``is_whole``, the arguments come from the body of the message."""
 
     def send(self, task: FailedTask) -> None:
-        """Resend a task's original message. It is no longer kept once the broker accepts it."""
+        """Resend a task's message. It is no longer kept once the broker accepts it.
+
+        Raises:
+            InvalidRequest: Its correction does not fit it. Nothing was sent.
+        """
 
     def drop(self, task: FailedTask) -> None:
         """Discard a kept task."""

@@ -47,6 +47,7 @@ def _lines(attempt: AttemptInfo) -> Iterator[str]:
         yield f"     {attempt.exception}"
     if attempt.next_cause == "operator":
         at = figures.clock_time(attempt.next_at)
-        yield f"     then the operator {attempt.next_by} retried it at {at}"
+        done = f"sent it as {attempt.next_uuid}" if attempt.next_uuid else "retried it"
+        yield f"     then the operator {attempt.next_by} {done} at {at}"
     elif attempt.next_cause:
         yield f"     then {_CAUSES.get(attempt.next_cause, attempt.next_cause)}"

@@ -29,7 +29,7 @@ from cyme.client.replies.tasks import (
 
 #: A cancel reads queues and waits for tasks to end, which may take this long, in seconds.
 CANCEL_TIMEOUT_S = 100.0
-#: A continue loads the application and reads stored results, which may take this long.
+#: Running a task again may load the application and read stored results, which takes this long.
 CONTINUE_TIMEOUT_S = 110.0
 #: A branch returns at most this many tasks, with a link to the next page.
 TASKS_IN_A_PAGE_MAX = 500
@@ -118,14 +118,20 @@ class TaskMethods:
         """
         return self._calls.read(FailuresInfo, "GET", "/cluster/failures/", query=filters)
 
-    def retry(self, uuid: str) -> list[TaskRetryInfo]:
+    def retry(self, uuid: str, *, anew: bool = False, force: bool = False) -> list[TaskRetryInfo]:
         """Run a failed task again, or those of a group; return the same as ``retry_tasks``.
 
-        Raises ``Conflict`` if the message of the task was not kept.
+        If the failure was run again already, the answer has ``repeated`` and that ``rerun``. Raises
+        ``Conflict`` if the message of the task was not kept, unless ``anew`` can send it.
         """
-        path = path_of("cluster", "tasks", uuid, "retry")
-        reply = object_of(self._calls.ask("POST", path, is_idempotent=False))
-        return [TaskRetryInfo(each) for each in reply.get("retries", ())]
+        reply = self._calls.ask(
+            "POST",
+            path_of("cluster", "tasks", uuid, "retry"),
+            query={"anew": anew or None, "force": force or None},
+            is_idempotent=False,
+            timeout_s=max(CONTINUE_TIMEOUT_S, self._calls.timeout_s),
+        )
+        return [TaskRetryInfo(each) for each in object_of(reply).get("retries", ())]
 
     def correct(
         self,
@@ -134,27 +140,56 @@ class TaskMethods:
         args: Sequence[Any] | None = None,
         kwargs: Mapping[str, Any] | None = None,
         queue: str | None = None,
+        positions: Mapping[int, Any] | None = None,
+        drop: Sequence[str] | None = None,
+        force: bool = False,
     ) -> CorrectionInfo:
-        """Send a failed task as a new one, with corrected arguments.
+        """Run a failed task again, and change only the arguments that are named.
 
-        ``args`` replace all positional arguments, and ``kwargs`` only those that they name. Raises
-        ``InvalidRequest`` if one of the others is masked, or recorded only in part.
+        ``args`` replace all positional arguments, and ``positions`` single ones, counted from 1.
+        ``kwargs`` replace keyword arguments, and ``drop`` removes some. Without a kept message, it
+        raises ``InvalidRequest`` if another argument is masked, or recorded only in part.
+
+        A second request sends nothing. It gets the first one's answer with ``is_repeated``, or
+        ``Conflict`` if it has other changes.
         """
-        path = path_of("cluster", "tasks", uuid, "correct")
-        given = {"args": args, "kwargs": kwargs, "queue": queue}
-        members = {name: value for name, value in given.items() if value is not None}
-        return self._calls.read(CorrectionInfo, "POST", path, members=members, is_idempotent=False)
+        given = {
+            "args": args,
+            "kwargs": kwargs,
+            "queue": queue,
+            "positions": positions or None,
+            "drop": drop or None,
+            "force": force or None,
+        }
+        return self._calls.read(
+            CorrectionInfo,
+            "POST",
+            path_of("cluster", "tasks", uuid, "correct"),
+            members={name: value for name, value in given.items() if value is not None},
+            is_idempotent=False,
+            timeout_s=max(CONTINUE_TIMEOUT_S, self._calls.timeout_s),
+        )
 
     def retry_tasks(
-        self, *, rate: float | None = None, dry_run: bool = False, **filters: Unpack[TaskFilters]
+        self,
+        *,
+        rate: float | None = None,
+        dry_run: bool = False,
+        anew: bool = False,
+        force: bool = False,
+        **filters: Unpack[TaskFilters],
     ) -> list[TaskRetryInfo]:
         """Run failed tasks again, or count them; return the progress for each broker.
 
         The filters are those of ``tasks``, and ``rate`` is in tasks per second. ``q`` searches
         arguments and results only with ``arguments=True``. The retry continues in the cluster;
         ``task_retries`` returns its progress.
+
+        ``anew`` also sends the tasks without a kept message, from their recorded arguments.
+        ``force`` also sends those that an earlier request may have sent before it was cut off.
         """
-        query = {"rate": rate, "dry_run": dry_run, **filters}
+        options = {"anew": anew or None, "force": force or None}
+        query = {"rate": rate, "dry_run": dry_run, **options, **filters}
         return self._calls.read_all(
             TaskRetryInfo, "POST", "/cluster/tasks/retry/", query=query, is_idempotent=False
         )

@@ -142,6 +142,14 @@ class ChordRefusal(Struct, frozen=True, kw_only=True):
     may_pass: bool
 
 
+class CallShape(Struct, frozen=True, kw_only=True):
+    """A kept message that a branch can correct, without its values."""
+
+    count: int  # of its positional arguments
+    names: tuple[str, ...]  # of its keyword arguments
+    is_in_workflow: bool  # whether other tasks know it by its id
+
+
 class KeptDetails(Struct, frozen=True, kw_only=True):
     """Details from the kept message of a failed task. A field is empty if the message lacks it."""
 
@@ -159,3 +167,5 @@ class KeptDetails(Struct, frozen=True, kw_only=True):
     instance_app: str = ""  # the app of its worker, if a branch has started that
     other_queues: tuple[str, ...] = ()  # further queues where it failed, if one copy stands for all
     shadow: str = ""
+    is_expected: bool = False  # whether its task has the exception in ``throws``
+    shape: CallShape | None = None  # if the whole arguments were asked for, and can be corrected

@@ -202,6 +202,11 @@ class Outcomes:
             self._all_started(stats, tasks, now)
             self._all_succeeded(stats, tasks, now)
 
+    def note_sent_anew(self, task: SeenTask) -> None:
+        """Record that a new task does the work of a failed or lost one."""
+        if stats := self.by_name.get(task.name):
+            stats.casualties.pop(task.uuid, None)
+
     def lost_since(self, moment: float) -> list[str]:
         """Return the node names of the workers that have lost a task since some time."""
         return [node for node, at in self.lost_at.items() if at >= moment]

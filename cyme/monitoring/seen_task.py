@@ -341,7 +341,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         if self.due_at == self.sent_at:
             values.pop("due_at", None)
         if self.waits_again:
-            values.update(_NO_TRY, sent_at=self.resent_at)
+            values.update(_NO_TRY, sent_at=self.resent_at, is_expected=False)
         return TaskSighting(**values)
 
     def with_details(self, seen: TaskSighting) -> TaskSighting:

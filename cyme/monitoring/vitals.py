@@ -212,6 +212,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
         own_state: The last state that this try has reported itself, and ``progress`` its fields.
         shadow: The name that its sender has given this call. A filter by name finds that too.
         is_broadcast: Whether it is known that each worker of its queue gets a copy.
+        is_expected: Whether its task has the exception of its failure in ``throws``.
     """
 
     uuid: Annotated[str, Field(Kind.ID, "uuid", shown=_LISTS)]
@@ -281,6 +282,7 @@ class TaskSighting(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
     ] = None
     shadow: Annotated[str | None, Field(Kind.TEXT, "shadow", _CALL, _LISTS, filter=True)] = None
     is_broadcast: Annotated[bool, Field(Kind.FLAG, "is_broadcast", _CALL, _ALONE)] = False
+    is_expected: Annotated[bool, Field(Kind.FLAG, "is_expected", _OUTCOME, _ALONE)] = False
 
     @property
     def waited_s(self) -> float | None:

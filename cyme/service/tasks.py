@@ -16,7 +16,11 @@ from cyme.features.mirroring.duty import Mirroring
 from cyme.features.retrying.arguments import KeptArguments
 from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.copies import KeptCopies
+from cyme.features.retrying.corrections import Corrections
 from cyme.features.retrying.facts import RetryFacts
+from cyme.features.retrying.recorded import RecordedCalls
+from cyme.features.retrying.reruns import Reruns
+from cyme.features.retrying.run import RunParts
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.beat import BeatSchedules
@@ -24,7 +28,6 @@ from cyme.features.schedules.pauses import SchedulePauses
 from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
-from cyme.features.sending.corrections import Corrections
 from cyme.features.sending.use_cases import Tasks
 from cyme.features.settling.duty import Settling
 from cyme.features.settling.facts import SettlingFacts
@@ -55,7 +58,6 @@ class TaskArea:
         workers = reporting.running_workers
         self.tasks = Tasks(context, applications, reports, telemetry, gateway)
         self.task_sending = TaskSending(context, applications, telemetry, gateway, workers)
-        self.corrections = Corrections(context, self.task_sending, reports, workers)
         pauses = StoredPauses(context)
         self.mirroring = Mirroring(context, workers, cancelled, parts.open_rules, pauses)
         self.queue_pauses = QueuePauses(
@@ -113,7 +115,11 @@ class TaskArea:
         retry_facts = RetryFacts(context, reports, telemetry, cancelled, workers)
         self.workflow_facts = WorkflowFacts(context, telemetry)
         self.chords = Chords(context, self.workflow_facts, applications, gateway)
-        self.task_retries = TaskRetries(context, self.chords, retry_facts, telemetry, gateway)
+        recorded = RecordedCalls(context, self.task_sending, workers)
+        run_parts = RunParts(
+            gateway, retry_facts, Reruns(reports, telemetry), recorded, parts.clock
+        )
+        self.task_retries = TaskRetries(context, self.chords, run_parts)
         self.workflow_lists = WorkflowLists(
             context, self.workflow_facts, telemetry, reporting.missing_periods
         )
@@ -130,6 +136,9 @@ class TaskArea:
         )
         self.kept_arguments = KeptArguments(
             context, self.task_retries, retry_facts, reports, telemetry
+        )
+        self.corrections = Corrections(
+            context, self.retries_by_id, self.kept_arguments, recorded, reports
         )
         self.kept_copies = KeptCopies(
             context,

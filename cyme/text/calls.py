@@ -1,17 +1,21 @@
 """Reads the recorded arguments of a task back into values that JSON can carry.
 
-Celery's text of a value is lossy, and Cyme masks it. So each argument that may differ from the one
-that was sent becomes ``MASK``.
+Celery's text of a value is lossy, and both its sender and Cyme may mask it. So each argument that
+may differ from the one that was sent becomes ``MASK``.
 """
 
 from __future__ import annotations
 
 import ast
 import math
+import re
 from typing import Any
 
 from cyme.text.urls import MASK
 from cyme.text.values import CUT
+
+#: What senders write in place of a secret, with ``argsrepr`` and ``kwargsrepr``.
+_PLACEHOLDER = re.compile(r"(?i)\*{3}|\u2022{3}|redacted|[<\[](hidden|secret|filtered)[>\]]")
 
 
 def positional_in(text: str | None) -> list[Any] | None:
@@ -55,7 +59,7 @@ def _value(node: ast.expr, text: str) -> Any:
 def _as_json(value: object) -> Any:
     """Return a value with its masks. Raises ``ValueError`` if JSON cannot carry all of it."""
     match value:
-        case str() if not value.endswith(CUT):
+        case str() if value == MASK or not (value.endswith(CUT) or _PLACEHOLDER.search(value)):
             return value
         case float() if math.isfinite(value):
             return value
@@ -65,4 +69,4 @@ def _as_json(value: object) -> Any:
             return [_as_json(each) for each in value]
         case dict() if all(isinstance(key, str) for key in value):
             return {key: _as_json(each) for key, each in value.items()}
-    raise ValueError("the value is cut, or no JSON")
+    raise ValueError("the value is cut, hidden, or no JSON")

@@ -396,10 +396,11 @@ def test_a_viewer_causes_no_search_for_cut_arguments(branch):
 
 def test_a_dry_run_of_a_correction_sends_nothing(branch):
     call = SimpleNamespace(app="foo", name="pay", args=[1], kwargs={}, queue="tasks")
-    stub(branch.service.corrections, "call_of", return_value=call)
-    sent = stub(branch.service.corrections, "send")
+    stub(branch.service.corrections, "call_of", return_value=(call, True))
+    sent = stub(branch.service.corrections, "correct")
     reply = branch.client.post("/cluster/tasks/u1/correct/?dry_run=1")
-    assert (reply.status_code, reply.json) == (200, {"uuid": None, **vars(call)})
+    assert reply.status_code == 200
+    assert {"uuid": None, "is_kept": True, **vars(call)}.items() <= reply.json.items()
     sent.assert_not_called()
 
 

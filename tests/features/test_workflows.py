@@ -155,8 +155,9 @@ def test_tasks_are_sent_only_after_their_chord_was_reopened(town):
     assert (resume(dry_run=True).tasks, kept.sent, reopened()) == (1, set(), [])
     retry = resume().retry
     assert (retry.sent, retry.in_chord, reopened()) == (1, 0, [("m1",)])
-    with pytest.raises(Conflict, match="nothing to continue"):
-        resume()
+    second = resume().retry
+    assert (second.sent, second.repeated, second.rerun.by) == (0, 1, OPERATOR.name)
+    assert (kept.resent, reopened()) == (["m0"], [("m1",)])
 
 
 @pytest.mark.parametrize("refusal", [None, ChordRefusal(group="G", why="so", may_pass=False)])

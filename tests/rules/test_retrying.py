@@ -2,13 +2,16 @@
 
 import pytest
 
+from cyme.errors import Conflict, InvalidRequest
 from cyme.features.retrying import rules
-from cyme.features.retrying.rules import RetryState, TaskRetry
+from cyme.features.retrying.rules import Rerun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role
 from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
+from cyme.text.corrections import Correction
 from cyme.values import replace
+from tests.rules.monitoring.notes import operators_note
 
 RUNNING = TaskRetry(
     id="r", branch="b1", broker="redis://", by="ann", dry_run=False, rate=50.0, began_at=1.0
@@ -158,3 +161,70 @@ def test_a_retry_reports_the_copies_that_gave_way():
 )
 def test_the_token_of_an_app_sees_only_its_retries(app, name, scope, is_for):
     assert replace(RUNNING, app=app).is_for(Caller(Role.OPERATOR, name, app=scope)) == is_for
+
+
+@pytest.mark.parametrize(("counts", "advised"), [("unsure", "--force"), ("recorded", "t --anew")])
+def test_a_refusal_names_the_option_that_would_send_the_task(counts, advised):
+    retry = replace(DONE, **{counts: 1})
+    assert advised in rules.refusal("t", seen("FAILURE"), [retry], advice).detail
+
+
+@pytest.mark.parametrize(("successor", "words"), [(None, "already, by ann"), ("new", "as new, by")])
+def test_another_correction_does_not_get_the_answer_of_the_first(successor, words):
+    first = Correction.of("t", kwargs={"bank": "south"})
+    rerun = Rerun.of(operators_note("t", 1.0, next_uuid=successor, request=first.digest))
+    rules.check_same_correction("t", rerun, Correction.of("t", kwargs={"bank": "south"}))
+    with pytest.raises(Conflict, match=words):
+        rules.check_same_correction("t", rerun, Correction.of("t", kwargs={"bank": "east"}))
+
+
+RECORDED = seen("FAILURE", app="shop", name="pay", args="(7,)", kwargs="{'card': '**** 0077'}")
+WHOLE = replace(RECORDED, kwargs="{'to': 'ann'}")
+
+
+def to_send(task, correction=None, queue="orders", *, has_route=False):
+    return rules.call_to_send(task, rules.call_of(task, queue), correction, has_route=has_route)
+
+
+def test_a_whole_record_is_sent_as_it_is_or_with_its_correction():
+    call = to_send(WHOLE, queue=None, has_route=True)
+    assert (call.args, call.kwargs, call.queue) == ([7], {"to": "ann"}, None)
+    call = to_send(RECORDED, Correction.of("t", kwargs={"card": "4000"}, queue="slow"))
+    assert (call.args, call.kwargs, call.queue) == ([7], {"card": "4000"}, "slow")
+    assert "4000" not in repr(call)
+
+
+@pytest.mark.parametrize(
+    ("task", "why"),
+    [
+        (RECORDED, "value of card"),
+        (replace(WHOLE, args="(7, 'a long te...')"), "value of argument 2"),
+        (replace(WHOLE, args=None), "not recorded all"),
+        (replace(WHOLE, is_broadcast=True), "broadcast"),
+        (replace(WHOLE, state="REJECTED"), "may deliver it again"),
+        (replace(WHOLE, exception="Reject('no', False)"), "may deliver it again"),
+        (replace(WHOLE, state="REVOKED"), "not meant to run"),
+        (replace(WHOLE, state="UNKNOWN"), "has not failed"),
+        (replace(WHOLE, name=""), "lacks the app, the name"),
+    ],
+)
+def test_a_task_is_not_sent_anew_in_doubt(task, why):
+    with pytest.raises((Conflict, InvalidRequest), match=why):
+        to_send(task)
+
+
+def test_a_queue_is_never_guessed():
+    with pytest.raises(InvalidRequest, match="queue: is required"):
+        to_send(WHOLE, queue=None)
+
+
+def test_an_expected_error_is_no_defect_and_is_taken_only_by_name():
+    sold_out = seen("FAILURE", is_expected=True, exception="SoldOut('no seat')")
+    defect = replace(sold_out, exception="NameError(\"name 'x' is not defined\")")
+    assert (rules.is_expected(sold_out), rules.is_expected(defect)) == (True, False)
+    assert rules.takes_expected(TaskFilter(failure="ab"))
+    assert not rules.takes_expected(TaskFilter(since=1.0, names=("pay",)))
+
+
+def test_the_tasks_that_cannot_be_sent_anew_come_with_an_example():
+    assert rules.note_on_unsent(2, "t", "So.") == "2 tasks cannot be sent anew, such as t: So."

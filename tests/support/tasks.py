@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from uuid import uuid4
 
 from cyme.brokers.connection.serializers import Serialized
-from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.task_interfaces import Corrected, FailedTask
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.application import ApplicationSource
 from cyme.models.prepared_tasks import (
@@ -282,12 +282,16 @@ class FakeFailedTasks:
         described: Their details, by id.
         resent: The ids of the tasks that were sent again, in order.
         fails_at: The broker fails once, after this many tasks were resent; None for never.
+        corrected: The corrections of the tasks that were sent with one, by id.
     """
+
+    is_atomic = True
 
     def __init__(self, *ids: str) -> None:
         self.kept = [FailedTask(each, float(at), None) for at, each in enumerate(ids)]
         self.described: dict[str, KeptDetails] = {}
         self.resent: list[str] = []
+        self.corrected: dict[str, Corrected] = {}
         self.fails_at: int | None = None
         self.sent: set[str] = set()
         self.refused: set[str] = set()
@@ -308,12 +312,14 @@ class FakeFailedTasks:
         if self.fails_at is not None and len(self.resent) >= self.fails_at:
             self.fails_at = None
             raise BrokerUnavailable("It went away.")
+        if task.corrected is not None:
+            self.corrected[task.id] = task.corrected
         self.resent.append(task.id)
         self.sent.add(task.id)
         self.drop(task)
 
     def drop(self, task: FailedTask) -> None:
-        self.kept.remove(task)
+        self.kept.remove(replace(task, corrected=None))
 
     def wait(self, duration_s: float) -> None:
         time.sleep(duration_s)

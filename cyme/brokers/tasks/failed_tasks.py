@@ -2,8 +2,9 @@
 
 ``cyme.inside.worker.failed_tasks`` keeps them. Laws:
 
-* a message goes only to the queue where it failed, with its body unchanged. If its worker has not
-  noted that queue, it goes to its original exchange and routing key;
+* a message goes only to the queue where it failed, with its body unchanged, unless it is
+  corrected. If its worker has not noted that queue, it goes to its original exchange and routing
+  key;
 * a sent message is no longer kept; unsent messages stay where they were, in their order;
 * a message that the broker may already have accepted is not sent again.
 """
@@ -67,6 +68,7 @@ class _Answering:
     def __init__(self, kept: FailedTasks, broker: Broker) -> None:
         self._kept = kept
         self._broker = broker
+        self.is_atomic = kept.is_atomic
         self.sent = kept.sent
         self.refused = kept.refused
         self.vanished = kept.vanished

@@ -20,6 +20,7 @@ from kombu import Connection
 from kombu.utils.json import loads
 
 from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.tasks.corrected_messages import corrected_copy
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.models.tasks import KeptDetails
@@ -55,6 +56,8 @@ def _one_of_queues(sent: dict[str, Any]) -> str:
 
 class FailedTaskQueue:
     """The ``FailedTasks`` port on AMQP, over an open connection of its own."""
+
+    is_atomic = False
 
     def __init__(self, connection: Connection) -> None:
         self.sent: set[str] = set()
@@ -143,11 +146,14 @@ class FailedTaskQueue:
 
     def details(self, task: FailedTask, *, is_whole: bool = False) -> KeptDetails:
         _, sent, body = cast(_Kept, task.message)
-        return kept_details(sent, sent["headers"], sent, body, is_whole=is_whole)
+        content_type = sent["content_type"]
+        return kept_details(
+            sent, sent["headers"], sent, body, content_type=content_type, is_whole=is_whole
+        )
 
     def send(self, task: FailedTask) -> None:
         kept = cast(_Kept, task.message)
-        sent = kept.sent
+        sent, body = corrected_copy(kept.sent, kept.body, task.corrected)
         exchange, routing_key, headers = readdressed(sent, time.time())
         if not self._exists(exchange):
             self.refused.add(task.id)
@@ -156,7 +162,7 @@ class FailedTaskQueue:
         if headers.get("expires") is None:
             properties.pop("expiration", None)
         renewed_message = self._sending.prepare_message(
-            kept.body,
+            body,
             properties.pop("priority", None),
             content_type=sent["content_type"],
             content_encoding=sent["content_encoding"],
@@ -216,7 +222,10 @@ class FailedTaskQueue:
     def _on_returned(self, _error: object, _exchange: str, _key: str, message: Any) -> None:
         """Record that no queue accepts a message. The broker still confirms it afterwards."""
         # Messages of Celery's first protocol have the id in their body, and here.
-        self.refused.add(message.headers.get("id") or message.properties["correlation_id"])
+        uuid = message.headers.get("id") or message.properties["correlation_id"]
+        waiting = self._unconfirmed.values()
+        originals = {each.corrected.successor: each.id for each in waiting if each.corrected}
+        self.refused.add(originals.get(uuid, uuid))
 
     def _settled(self, tag: int, multiple: bool) -> list[FailedTask]:
         tags = [each for each in self._unconfirmed if each <= tag] if multiple else [tag]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
@@ -13,6 +13,7 @@ import gevent
 
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.tasks.corrected_messages import corrected_copy
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.brokers.tasks.relayed_sender import RelayedSender
@@ -34,6 +35,8 @@ _FLEETING: Final = frozenset(
 
 class FailedTaskFiles:
     """The ``FailedTasks`` port. A file's name has the time of the failure and the task's id."""
+
+    is_atomic = False
 
     def __init__(self, broker: Broker, relay: Relay) -> None:
         self.sent: set[str] = set()
@@ -68,7 +71,10 @@ class FailedTaskFiles:
         about, body = self._kept(*self._files[task.id][-1])
         if not about:
             return KeptDetails()
-        return kept_details(about, about["headers"], about, body, is_whole=is_whole)
+        content_type = about["content_type"]
+        return kept_details(
+            about, about["headers"], about, body, content_type=content_type, is_whole=is_whole
+        )
 
     def send(self, task: FailedTask) -> None:
         """Send the latest message of a task to each queue where the task has failed."""
@@ -80,10 +86,10 @@ class FailedTaskFiles:
                 by_queue.setdefault(about.get("queue", ""), []).append(file)
                 latest[about.get("queue", "")] = about, body
         for queue, files in by_queue.items():
-            if self._send(task, *latest[queue]):
+            if self._send(task, *corrected_copy(*latest[queue], task.corrected)):
                 self._remove(files)
 
-    def _send(self, task: FailedTask, about: dict[str, Any], body: bytes) -> bool:
+    def _send(self, task: FailedTask, about: Mapping[str, Any], body: bytes) -> bool:
         exchange, routing_key, headers = readdressed(about, time.time())
         properties = about["properties"]
         message = PreparedTask(

@@ -12,7 +12,8 @@ from kombu.utils.json import dumps, loads
 
 from cyme.brokers.connection.redis_routes import lists_for
 from cyme.brokers.connection.storage import mend_index, storage_at
-from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.task_interfaces import Corrected, FailedTask
+from cyme.brokers.tasks.corrected_messages import Message, corrected_message
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
 from cyme.models.tasks import KeptDetails
@@ -33,6 +34,7 @@ MEND_S_MAX = 5.0
 class FailedTaskHash:
     """The ``FailedTasks`` port on Redis, over an open connection of its own."""
 
+    is_atomic = True
     #: Redis answers each step, so nothing is ever in doubt.
     unsure: frozenset[str] = frozenset()
 
@@ -73,11 +75,27 @@ class FailedTaskHash:
         if kept is None:
             return KeptDetails()
         about = loads(kept)
-        message = about["message"]
+        headers, content_type, body = self._opened(about["message"])
+        route = about["message"]["properties"].get("delivery_info") or {}
+        return kept_details(
+            about, headers, route, body, content_type=content_type, is_whole=is_whole
+        )
+
+    def _opened(self, message: dict[str, Any]) -> Message:
+        encoding = message["properties"].get("body_encoding")
+        body = self._channel.decode_body(message.get("body") or "", encoding)
+        return Message(message.get("headers") or {}, message.get("content-type") or "", body)
+
+    def _correct(self, kept: dict[str, Any], corrected: Corrected) -> None:
+        message = kept["message"]
+        headers, _, body = corrected_message(self._opened(message), corrected)
         properties = message["properties"]
-        body = self._channel.decode_body(message.get("body") or "", properties.get("body_encoding"))
-        route = properties.get("delivery_info") or {}
-        return kept_details(about, message.get("headers") or {}, route, body, is_whole=is_whole)
+        message["headers"] = headers
+        message["body"], properties["body_encoding"] = self._channel.encode_body(body, "base64")
+        properties["correlation_id"] = corrected.successor
+        if queue := corrected.correction.queue:
+            kept.update(queue=queue, other_queues=[])
+            properties["delivery_info"] = {"exchange": "", "routing_key": queue}
 
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
@@ -85,6 +103,8 @@ class FailedTaskHash:
             self.vanished.add(task.id)
             return
         kept = loads(kept)
+        if task.corrected is not None:
+            self._correct(kept, task.corrected)
         message = kept["message"]
         message["headers"] = renewed(message.get("headers") or {}, time.time())
         properties = message["properties"]

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from cyme.brokers.tasks.corrected_messages import Message, shape_of
 from cyme.brokers.tasks.kept_arguments import whole_arguments
 from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.text.arguments import arguments_in
@@ -17,6 +18,7 @@ def kept_details(
     route: Mapping[str, Any],
     body: bytes,
     *,
+    content_type: str = "",
     is_whole: bool = False,
 ) -> KeptDetails:
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
@@ -37,6 +39,8 @@ def kept_details(
         instance_app=str(about.get("instance_app") or ""),
         other_queues=tuple(about.get("other_queues") or ()),
         shadow=str(headers.get("shadow") or ""),
+        is_expected=bool(about.get("is_expected")),
+        shape=shape_of(Message(headers, content_type, body)) if is_whole else None,
     )
 
 

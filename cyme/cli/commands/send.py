@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from cyme.cli import kinds, messages
+from cyme.cli import kinds, messages, reruns
 from cyme.cli.commands.queue import print_sent
 from cyme.cli.exits import BadUsage
 from cyme.cli.moments import WHEN_IT_RUNS
@@ -93,27 +93,52 @@ def send(
 
 @command(
     "correct",
-    """Send a failed task again with corrected arguments, and print the id of the new task.
+    """Run a failed task again with corrected arguments, and print the id under which it runs.
 
-The arguments that you give replace all positional ones, and -k replaces one keyword argument. Give
-each argument again that Cyme has masked or recorded only in part. The new task does not continue
-the workflow of the failed one.""",
+Only the arguments that you name change. The others come from the task's kept message, and its
+workflow goes on. Without such a message, they come from the task's record, and no chain goes on.
+Then give each argument again that is masked or recorded only in part.
+
+A failure runs again only once. The same correction a second time prints the first one's id.""",
     """
     cyme correct 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa -k email=ann@example.com
-    cyme correct 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa 4711 EUR --wait
+    cyme correct 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --arg 2=EUR
+    cyme correct 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa 4711 EUR --wait     all positional ones
     """,
 )
 @click.argument("uuid", metavar="TASK", type=TASK)
 @click.argument("args", nargs=-1, metavar="[ARGUMENT]...")
+@option("--arg N=VALUE", "The positional argument N, from 1 on. May be repeated.", multiple=True)
 @option("-k, --kwarg NAME=VALUE", "A keyword argument. May be repeated.", multiple=True)
+@option("--drop NAME", "Remove a keyword argument. May be repeated.", multiple=True)
 @option("--queue NAME", "The queue to send the task to.  [default: its own]", type=QUEUE)
+@reruns.FORCE_RERUN
 @WAIT_FOR_RESULT
 @OUTPUT
 def correct(
-    session: Session, uuid: str, args: Sequence[str], kwarg: Sequence[str], queue: str | None
+    session: Session,
+    uuid: str,
+    args: Sequence[str],
+    arg: Sequence[str],
+    kwarg: Sequence[str],
+    **options: Any,
 ) -> int:
-    arguments = [json_or_text(text) for text in args] or None
-    sent = session.client.correct(uuid, args=arguments, kwargs=_named(kwarg), queue=queue)
+    positions = _named(arg)
+    if not all(map(str.isdecimal, positions)):
+        raise BadUsage("--arg takes a number and a value, such as 2=EUR. For a name, use -k.")
+    sent = session.client.correct(
+        uuid,
+        args=[json_or_text(text) for text in args] or None,
+        positions={int(number): value for number, value in positions.items()},
+        kwargs=_named(kwarg),
+        **options,
+    )
+    if sent.is_repeated and sent.rerun:
+        session.info(f"The task {uuid} was corrected already, {reruns.by_whom(sent.rerun)}.")
+    elif not sent.is_kept:
+        session.info(f"Its arguments come from its record. {reruns.NO_CHAIN}")
+    if sent.is_in_chord:
+        session.warn(f"It belongs to a chord. {reruns.CHORD}")
     return print_sent(session, session.client.apps.of(sent.app).tasks.of(sent.uuid or ""))
 
 

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
 
-from cyme.cli import environment, waiting
+from cyme.cli import environment, reruns
 from cyme.cli.actions import each_of
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.given import warn_of_ignored
@@ -27,15 +25,11 @@ from cyme.cli.options import (
 from cyme.cli.printing import print_data
 from cyme.cli.reading.task_values import list_taken
 from cyme.cli.reading.tasks import note_unsearched_arguments
+from cyme.cli.reruns import FORCE_RERUN
 from cyme.cli.session import Session, present
 from cyme.cli.text import figures
-from cyme.client.replies.tasks import CancelledInfo, TaskRetryInfo
+from cyme.client.replies.tasks import CancelledInfo
 from cyme.text.words import counted
-
-#: A retry reports its progress this often, in seconds.
-PROGRESS_S = 2.0
-
-_CHORD = "A chord's callback does not run after a retry; 'cyme continue TASK' runs it too."
 
 _TASKS = click.argument("uuids", nargs=-1, metavar="[TASK]...", type=TASK)
 #: The options that select tasks.
@@ -105,13 +99,16 @@ def _searches_arguments(session: Session, given: bool | None) -> bool:
     """Run failed tasks again, by their ids, by the id of their group, or by options.
 
 Each task is sent again with its original id and arguments. Workers keep the messages for seven
-days, including those that they could not run at all. The exit code is 1 if failed tasks match and
-none of them can be sent.""",
+days, including those that they could not run at all. A failure runs again only once, however often
+you ask. Options leave out the errors that a task has in 'throws', unless they name the failure.
+
+The exit code is 8 if only some of the failed tasks can be sent, and 1 if none can.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run
     cyme retry -q ann@example.com               those of 'cyme get tasks -q' that have failed
     cyme retry --failure 3f7b0c61d2 --rate 200  a row of 'cyme get failures'
+    cyme retry -a shop --since 1h --anew        also those of plain workers
     cyme retry --stop                           stop a retry that is under way
     """,
 )
@@ -119,6 +116,8 @@ none of them can be sent.""",
 @_FILTERS
 @option("--failure ID", "Choose the tasks of this row of 'cyme get failures'.")
 @option("--rate N", "Send at most this many tasks a second.  [default: 50]", type=float)
+@option("--anew", "Send tasks without a kept message anew, from their recorded arguments.")
+@FORCE_RERUN
 @option("--stop", "Stop a retry that is under way. Tasks that it has not sent stay failed.")
 @YES
 @NOWAIT
@@ -128,60 +127,41 @@ def retry(
     uuids: Sequence[str],
     dry_run: bool,
     rate: float | None,
+    anew: bool,
+    force: bool,
     stop: bool,
     **filters: Any,
 ) -> int:
+    client = session.patient_client
     if stop:
-        warn_of_ignored("rate", *filters)
-        client = session.patient_client
+        warn_of_ignored("rate", "anew", "force", *filters)
         if dry_run:
-            return _print_retries(session, [it for it in client.task_retries() if not it.ended_at])
-        return _print_retries(session, client.stop_task_retries())
+            return reruns.report(session, [it for it in client.task_retries() if not it.ended_at])
+        return reruns.report(session, client.stop_task_retries())
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
+    codes = []
 
     def again(uuid: str) -> None:
-        retries = session.patient_client.retry(uuid)
-        is_one = all(each.ended_at for each in retries) and sum(each.sent for each in retries) == 1
-        if retries and not is_one:  # a group, or a slow broker
-            ended = retries if session.given.nowait else _ended(session, retries)
-            _print_retries(session, ended)
-            _require_some_sent(ended)
-            return
-        session.info(f"The task {uuid} runs again.")
-        if sum(each.in_chord for each in retries):
-            session.warn(f"It belongs to a chord. {_CHORD}")
+        begun = client.retry(uuid, anew=anew, force=force)
+        retries = begun if session.given.nowait else reruns.ended(session, begun)
+        codes.append(reruns.report_by_id(session, uuid, retries))
 
     if uuids:
         warn_of_ignored("rate")
-        return each_of(session, uuids, again)
-    dry = _ended(session, session.patient_client.retry_tasks(dry_run=True, **chosen))
-    count = sum(each.kept for each in dry)
+        return each_of(session, uuids, again) or max(codes)
+    chosen |= {"anew": anew, "force": force}
+    dry = reruns.ended(session, client.retry_tasks(dry_run=True, **chosen))
+    count = sum(map(reruns.sendable, dry))
     list_taken(session, [task for each in dry for task in each.tasks or ()], count)
     if dry_run:
-        return _print_retries(session, dry)
-    in_chord = sum(each.in_chord for each in dry)
-    chords = f" ({in_chord} without their chord's callback)"
-    session.confirm(
-        f"Run {counted(count, 'failed task')} again{chords if in_chord else ''}",
-        count,
-    )
-    if count and "q" in chosen:  # tasks that have failed since the count were not confirmed
+        return reruns.report(session, dry)
+    session.confirm(reruns.question(dry), count)
+    if count and ("q" in chosen or anew):  # tasks that have failed since were not confirmed
         chosen.setdefault("until", figures.parsed(dry[0].began_at))
-    begun = session.patient_client.retry_tasks(rate=rate, **chosen) if count else dry
-    retries = begun if session.given.nowait else _ended(session, begun)
-    _print_retries(session, retries)
-    _require_some_sent(retries)
-    return Exit.OK
-
-
-def _require_some_sent(retries: Sequence[TaskRetryInfo]) -> None:
-    """Raise ``CommandFailed`` if retries have ended, and could send none of their tasks."""
-    unsent = sum((each.not_kept or 0) + each.refused + each.unsure for each in retries)
-    has_ended = all(each.ended_at for each in retries)
-    if has_ended and unsent and not sum(each.sent for each in retries):
-        raise CommandFailed(
-            f"None of {counted(unsent, 'failed task')} was sent again.", Exit.FAILED
-        )
+    begun = client.retry_tasks(rate=rate, **chosen) if count else dry
+    retries = begun if session.given.nowait else reruns.ended(session, begun)
+    reruns.report(session, retries)
+    return reruns.exit_of(retries)
 
 
 @command(
@@ -204,13 +184,21 @@ def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) ->
     result = session.patient_client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
     sending = result.retry
     if not session.given.nowait:
-        [sending] = _ended(session, [sending])
+        [sending] = reruns.ended(session, [sending])
     if session.given.output is not None:
         print_data(session, {**result, "retry": sending})
-    unsent = sending.matched - sending.sent
-    if sending.ended_at and unsent and not dry_run:
+    if sending.repeated and not sending.sent and sending.rerun:
+        session.info(f"The workflow was continued already, {reruns.by_whom(sending.rerun)}.")
+        return Exit.OK
+    unsent = 0 if dry_run or not sending.ended_at else sending.matched - sending.sent
+    if unsent or sending.unsure:
         why = sending.reason or "The retry was stopped, or their queue no longer exists."
-        raise CommandFailed(f"{counted(unsent, 'task')} could not be sent. {why}", Exit.FAILED)
+        if sending.unsure:
+            why = reruns.UNSURE
+        code = Exit.PARTLY if sending.sent else Exit.FAILED
+        raise CommandFailed(
+            f"{counted(unsent or sending.unsure, 'task')} could not be sent. {why}", code
+        )
     session.info(
         f"The workflow {'can continue' if dry_run else 'continues'}: "
         f"{counted(result.tasks, 'failed task')} to run again"
@@ -221,66 +209,7 @@ def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) ->
             f"{counted(result.left_out, 'failed task')} cannot run again: cancelled, lost, or "
             "without a kept message."
         )
-    return Exit.OK
-
-
-def _left_out(retry: TaskRetryInfo) -> list[str]:
-    counts = (
-        (retry.not_kept, "cannot run again (no message was kept)"),
-        (retry.refused, "cannot run again (the queue no longer exists)"),
-        (retry.unsure, "may have been sent before the broker became unavailable (still kept)"),
-        (retry.cancelled, "more cancelled"),
-        (retry.succeeded, "more succeeded in the meantime"),
-    )
-    return [f"{count} {words}" for count, words in counts if count]
-
-
-def _ended(session: Session, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskRetryInfo]:
-    """Wait for retries and report their progress. They continue if the wait is interrupted."""
-    ids = {each.id for each in retries}
-    reported_at = time.monotonic()
-
-    def poll(_is_last: bool) -> bool:
-        nonlocal retries, reported_at
-        retries = [each for each in session.patient_client.task_retries() if each.id in ids]
-        is_over = all(each.ended_at is not None for each in retries)
-        sent = sum(each.sent for each in retries)
-        matched = sum(each.matched for each in retries)
-        if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
-            reported_at = time.monotonic()
-            left = figures.age(max(0, matched - sent) / sum(each.rate for each in retries))
-            session.info(f"{sent} of {matched} sent; about {left} to go.")
-        return is_over
-
-    if any(each.ended_at is None for each in retries):
-        waiting.until(session, math.inf, poll, answered_at=time.monotonic())
-    if len(retries) < len(ids):
-        raise CommandFailed(
-            "The branch that sent the tasks has stopped. Those that it did not send are still "
-            "failed; retry again.",
-            Exit.FAILED,
-        )
-    return retries
-
-
-def _print_retries(session: Session, retries: Sequence[TaskRetryInfo]) -> int:
-    if session.given.output is not None:
-        print_data(session, retries)
-    for each in retries:
-        were = "was" if each.sent == 1 else "were"
-        sent = f"{each.kept} would be" if each.dry_run else f"{each.sent} {were}"
-        match = "task matches" if each.matched == 1 else "tasks match"
-        parts = [f"{each.matched} failed {match}", f"{sent} sent again"]
-        parts += _left_out(each)
-        so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each.state, "")
-        session.info(f"{each.broker}: {', '.join(parts)}{so_far}.")
-        if each.in_chord:
-            session.warn(f"Tasks that belong to a chord: {each.in_chord}. {_CHORD}")
-        if each.state == "failed":
-            raise CommandFailed(each.reason, Exit.FAILED)
-        if each.reason:
-            session.warn(each.reason)
-    return Exit.OK
+    return Exit.PARTLY if result.left_out and not dry_run else Exit.OK
 
 
 @command(

@@ -64,6 +64,7 @@ class AttemptInfo(TypedInfo):
     next attempt: Celery's ``retry``, the ``operator`` ``next_by`` at ``next_at``, a ``redelivery``
     by the broker, or ``unknown``. A gap in ``number`` is attempts that the history has dropped.
     ``release`` is the name that its worker reports, and ``release_number`` that of a deploy.
+    ``next_uuid`` is the new id, if the operator has sent the task under one.
     """
 
     number: int
@@ -78,6 +79,7 @@ class AttemptInfo(TypedInfo):
     next_cause: str | None
     next_by: str | None
     next_at: str | None
+    next_uuid: str | None
 
 
 class ChildInfo(TypedInfo):
@@ -105,7 +107,7 @@ class TaskDetailsInfo(SeenTaskInfo):
     in the queue.
 
     ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because
-    the history of a branch could not be read.
+    the history of a branch could not be read. ``successor`` is the new id of its latest failure.
     """
 
     root: str | None
@@ -115,8 +117,10 @@ class TaskDetailsInfo(SeenTaskInfo):
     peak_bytes: int | None
     kept_bytes: int | None
     is_broadcast: bool
+    is_expected: bool
     attempts: Sequence[AttemptInfo]
     are_attempts_whole: bool
+    successor: str | None
     waited_s: float | None
     children: Sequence[ChildInfo]
     siblings: ProgressInfo | None
@@ -368,10 +372,21 @@ class WorkflowListInfo(TypedInfo):
     missing_branches: Sequence[str]
 
 
+class RerunInfo(TypedInfo):
+    """Who has run a failure again, when, and under which id."""
+
+    successor: str
+    by: str
+    at: str
+
+
 class TaskRetryInfo(TypedInfo):
     """The progress of a retry on one broker. ``not_kept`` is known only at its end.
 
-    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them.
+    ``tasks`` are the first 50 that a dry run would send. Viewers do not see them. ``recorded`` of
+    the tasks without a kept message can be sent ``anew``. Beside the ``matched`` ones, it leaves
+    out the ``expected`` errors, and the ``repeated`` failures that were run again already. A retry
+    by id names its ``rerun``, or the earlier one.
     """
 
     id: str
@@ -395,6 +410,11 @@ class TaskRetryInfo(TypedInfo):
     cancelled: int
     gave_way: int
     tasks: Sequence[ChosenTaskInfo]
+    repeated: int
+    expected: int
+    recorded: int
+    anew: bool
+    rerun: RerunInfo | None
 
 
 class ContinuedInfo(TypedInfo):
@@ -412,10 +432,12 @@ class ContinuedInfo(TypedInfo):
 
 
 class CorrectionInfo(TypedInfo):
-    """A corrected task. ``uuid`` is its new id, or null after a dry run.
+    """A corrected task. ``uuid`` is the id under which it runs, or null after a dry run.
 
     Only a dry run has ``args`` and ``kwargs``, unless Cyme has not recorded them. A mask stands for
-    each argument that it has masked, knows only in part, or cannot write as JSON.
+    each argument that is masked, known only in part, or no JSON. With ``is_kept``, the task comes
+    from its kept message, and its workflow goes on. With ``is_in_chord``, the callback of its chord
+    needs a continue. With ``is_repeated``, an earlier request has sent it, as ``rerun`` says.
     """
 
     uuid: str | None
@@ -424,3 +446,7 @@ class CorrectionInfo(TypedInfo):
     args: Sequence[Any] | None
     kwargs: Info | None
     queue: str | None
+    is_kept: bool
+    is_in_chord: bool
+    is_repeated: bool
+    rerun: RerunInfo | None

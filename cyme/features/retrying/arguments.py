@@ -13,6 +13,7 @@ from cyme.features.retrying.use_cases import TaskRetries
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
+from cyme.models.tasks import CallShape
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
@@ -32,6 +33,7 @@ class WholeArguments(Struct, frozen=True, kw_only=True):
     args: str
     kwargs: str
     note: str | None = None
+    shape: CallShape | None = None
 
 
 class KeptArguments(UseCases):
@@ -101,4 +103,5 @@ class KeptArguments(UseCases):
             args=shown.args,
             kwargs=shown.kwargs,
             note=kept.why_not_whole or (_CUT if is_cut else None),
+            shape=kept.shape,
         )

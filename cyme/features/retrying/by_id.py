@@ -11,12 +11,13 @@ from cyme.errors import Conflict
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
 from cyme.features.retrying.facts import RetryFacts
-from cyme.features.retrying.rules import TaskRetry
+from cyme.features.retrying.rules import PLAIN, RerunOptions, TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.access import Caller, Role, require
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
+from cyme.text.corrections import Correction
 from cyme.values import replace
 
 
@@ -24,7 +25,7 @@ class WaitingChords(Protocol):
     """What a retry needs of ``features.workflows``, which itself builds on retries."""
 
     def continue_if_awaited(
-        self, uuid: str, *, caller: Caller, timeout_s: float
+        self, uuid: str, correction: Correction | None, *, caller: Caller, timeout_s: float
     ) -> TaskRetry | None:
         """Continue a workflow whose chord waits only for this task or group; else return None."""
 
@@ -46,37 +47,51 @@ class RetriesById(UseCases):
         self._task_reports = task_reports
         self._cancelled = cancelled
 
-    def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
-        """Run a failed task again if its message was kept, or the failed tasks of a group."""
+    def retry(
+        self, uuid: str, options: RerunOptions = PLAIN, *, caller: Caller, timeout_s: float
+    ) -> Sequence[TaskRetry]:
+        """Run a failed task again, or the failed tasks of a group."""
         require(caller, Role.OPERATOR, "run tasks again")
+        correction = options.correction
         # A plain retry would use up the last message that has the chord's callback.
-        continued = self._chords.continue_if_awaited(uuid, caller=caller, timeout_s=timeout_s)
-        if continued is not None:
+        continued = self._chords.continue_if_awaited(
+            uuid, correction, caller=caller, timeout_s=timeout_s
+        )
+        if continued is not None and rules.is_accepted([continued]):
             return [continued]
-        if uuid in self._cancelled:
-            raise Conflict(
-                f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
-            )
         seen = self._task_reports.sighting(uuid)
+        if correction is None:  # that gives a cancelled task a new id
+            self._check_not_cancelled(uuid, seen)
         members = TaskFilter(group=uuid, limit=SELECTED_MAX)
         if seen is None and self._has_any(members):
             return self._retries.retry_all(
-                members, rate=RATE_DEFAULT, dry_run=False, caller=caller, timeout_s=timeout_s
+                members,
+                rate=RATE_DEFAULT,
+                dry_run=False,
+                options=options,
+                caller=caller,
+                timeout_s=timeout_s,
             )
-        return self._retry_task(uuid, seen, caller, timeout_s)
-
-    def _retry_task(
-        self, uuid: str, seen: TaskSighting | None, caller: Caller, timeout_s: float
-    ) -> Sequence[TaskRetry]:
-        if seen is not None and seen.group in self._cancelled:
-            raise Conflict(f"The group of the task {uuid!r} was cancelled. Send it as a new task.")
         task_filter = rules.filter_of_task(seen)
         retries = self._retries.ask_leaders(
-            task_filter, uuid=uuid, rate=RATE_DEFAULT, caller=caller, timeout_s=timeout_s
+            task_filter,
+            uuid=uuid,
+            rate=RATE_DEFAULT,
+            options=options,
+            caller=caller,
+            timeout_s=timeout_s,
         )
         if rules.is_accepted(retries):
             return retries
         raise rules.refusal(uuid, seen, retries, partial(self._facts.why_not_kept, task_filter))
+
+    def _check_not_cancelled(self, uuid: str, seen: TaskSighting | None) -> None:
+        if uuid in self._cancelled:
+            raise Conflict(
+                f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
+            )
+        if seen is not None and seen.group in self._cancelled:
+            raise Conflict(f"The group of the task {uuid!r} was cancelled. Send it as a new task.")
 
     def _has_any(self, task_filter: TaskFilter) -> bool:
         return bool(self._task_reports.recent(replace(task_filter, limit=1)))

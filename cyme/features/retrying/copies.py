@@ -27,7 +27,7 @@ from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported
 from cyme.features.retrying.facts import RetryFacts
-from cyme.features.retrying.run import YIELD_S
+from cyme.features.retrying.sender import YIELD_S
 from cyme.features.retrying.use_cases import TaskRetries
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
@@ -187,7 +187,9 @@ class KeptCopies(UseCases):
         """Delete or only count an app's copies at one broker, and return their number."""
         require(caller, Role.OPERATOR, "delete the copies of failed tasks")
         late = DeadlineExceeded("The broker took too long.")
-        with self._retries.turn(place.broker), gevent.Timeout(PASS_PART * timeout_s, late):
+        turns = self._retries.turns
+        turns.await_free([place.broker], timeout_s)
+        with turns.taken(place.broker), gevent.Timeout(PASS_PART * timeout_s, late):
             try:
                 return self._go_through(place, dry_run=dry_run)
             except NotSupported:  # workers keep no copies on this kind of broker

@@ -33,8 +33,9 @@ _NOT_KEPT_BY_PLAIN: Final = (
 class Selection(NamedTuple):
     """The failed tasks whose events match a filter."""
 
-    uuids: set[str]
+    tasks: dict[str, TaskSighting]
     cancelled: int  # further tasks that match, and are left out
+    expected: set[str]  # likewise
     note: str  # a sentence if the limit may have cut them off
 
 
@@ -60,9 +61,14 @@ class RetryFacts(UseCases):
         failed: list[TaskSighting] = []
         if states:
             failed += self._task_reports.matching(replace(task_filter, states=states))
-        cancelled = {each.uuid for each in failed if self._is_cancelled(each.uuid, each.group)}
+        cancelled = {each.uuid for each in failed if self.is_cancelled(each.uuid, each.group)}
+        tasks = {each.uuid: each for each in failed if each.uuid not in cancelled}
+        expected = set()
+        if not rules.takes_expected(task_filter):
+            expected = {uuid for uuid, task in tasks.items() if rules.is_expected(task)}
         return Selection(
-            uuids={each.uuid for each in failed} - cancelled,
+            tasks={uuid: task for uuid, task in tasks.items() if uuid not in expected},
+            expected=expected,
             cancelled=len(cancelled),
             note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX))
             or self._note_on_deeper(replace(task_filter, states=states), failed),
@@ -79,7 +85,7 @@ class RetryFacts(UseCases):
         seen = self._task_reports.sightings(uuids) if uuids else {}
         return tuple(taken(seen[each]) if each in seen else ChosenTask(uuid=each) for each in uuids)
 
-    def _is_cancelled(self, uuid: str, group: str | None) -> bool:
+    def is_cancelled(self, uuid: str, group: str | None) -> bool:
         return uuid in self._cancelled or group in self._cancelled
 
     def unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Mapping[str, bool]:
@@ -113,7 +119,7 @@ class RetryFacts(UseCases):
 
         With ``only_app``, it leaves a task that may also belong to another app.
         """
-        if self._is_cancelled(task.id, details.group):
+        if self.is_cancelled(task.id, details.group):
             return False
         if details.name == UNLOCK_TASK:
             return False  # only a continue may send it

@@ -5,24 +5,36 @@ Laws:
 * Events select the tasks. If no event reports the failure of a kept task, its message decides.
 * A retry by id sends its task whatever the events show, unless the kept failure is older than the
   task's latest event.
-* A retry by id that sends nothing is refused, with the reason.
+* A retry by id that sends nothing is refused, with the reason. If the failure was run again
+  already, it gets the answer of that rerun instead.
+* A retry by filter leaves out the errors that their tasks expect, unless it names their group.
+* No argument is sent that may differ from the one of the failed task.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence, Set
+import json
+from collections.abc import Callable, Container, Mapping, Sequence, Set
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct
 
-from cyme.errors import Conflict
+from cyme.errors import Conflict, InvalidRequest
 from cyme.features.tasks.reach import ChosenTask
 from cyme.models.access import Caller
+from cyme.models.task_events import exception_class
 from cyme.models.tasks import KeptDetails, TaskState
+from cyme.monitoring.accounts.kinds import Nature, nature_of
+from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.reruns import UNDONE
 from cyme.monitoring.listing.filters import TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.vitals import TaskSighting
-from cyme.values import replace
+from cyme.text.calls import keywords_in, positional_in
+from cyme.text.corrections import Correction
+from cyme.text.urls import MASK
+from cyme.text.words import counted, listed
+from cyme.values import replace, repr_without
 
 #: The states of tasks that may be retried. No message is kept for a lost task.
 _FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
@@ -32,6 +44,7 @@ _UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final
 NAMED_MAX: Final = 10
 
 _GAVE_WAY: Final = "gave way, to leave the broker's memory to the application"
+NO_WORKFLOW: Final = "A task that is sent anew has a new id, and no chain goes on after it."
 _SEE_BUDGET: Final = "'cyme describe app' shows Cyme's budget at the broker."
 
 
@@ -42,6 +55,47 @@ class RetryState(StrEnum):
     DONE = "done"
     STOPPED = "stopped"
     FAILED = "failed"
+
+
+class RerunOptions(Struct, frozen=True, kw_only=True):
+    """What a request adds to a plain retry."""
+
+    anew: bool = False  # also send the tasks without a kept message, from their recorded arguments
+    force: bool = False  # also send a task that an earlier request may have sent
+    correction: Correction | None = None
+
+
+PLAIN: Final = RerunOptions()
+
+
+class Rerun(Struct, frozen=True, kw_only=True):
+    """Who has run a failure again, and under which id."""
+
+    successor: str
+    by: str
+    at: float
+    request: str | None = None  # the digest of a correction
+
+    @classmethod
+    def of(cls, note: Attempt) -> Rerun:
+        return cls(
+            successor=note.next_uuid or note.uuid,
+            by=note.next_by or "",
+            at=note.next_at or 0.0,
+            request=note.request,
+        )
+
+
+class Call(Struct, frozen=True, kw_only=True):
+    """A task to send. What Cyme does not know is None, and an unknown argument is ``MASK``."""
+
+    app: str
+    name: str
+    args: Sequence[Any] | None
+    kwargs: Mapping[str, Any] | None
+    queue: str | None
+
+    __repr__ = repr_without("args", "kwargs")
 
 
 class TaskRetry(Struct, frozen=True, kw_only=True):
@@ -62,8 +116,8 @@ class TaskRetry(Struct, frozen=True, kw_only=True):
     sent: int = 0  # those that were sent again
     succeeded: int = 0  # tasks that have succeeded since they failed; they are left out
     refused: int = 0  # tasks that no queue accepts any more; their messages are kept
-    #: Tasks that the broker may have accepted before the connection was lost. Their messages are
-    #: kept, and this retry does not send them again.
+    #: Tasks that the broker may have accepted, in this retry or in an earlier one that was cut off.
+    #: No retry sends them again without ``force``.
     unsure: int = 0
     #: Matching tasks whose message was not kept; None until that is known.
     not_kept: int | None = None
@@ -72,6 +126,11 @@ class TaskRetry(Struct, frozen=True, kw_only=True):
     gave_way: int = 0  # those of ``not_kept`` whose copies are known to have given way
     app: str = ""  # the only app whose tasks it sends; empty for several
     tasks: tuple[ChosenTask, ...] = ()  # the first of those that a dry run would send
+    repeated: int = 0  # failures that were run again already; they are left out
+    expected: int = 0  # failures that their tasks have in ``throws``; they are left out
+    recorded: int = 0  # those of ``not_kept`` whose whole call is recorded
+    anew: bool = False  # whether it sends those too
+    rerun: Rerun | None = None  # of a single task, by this retry or by an earlier one
 
     def is_for(self, caller: Caller) -> bool:
         """Return whether a caller may see and stop it."""
@@ -93,8 +152,8 @@ def filter_of_task(seen: TaskSighting | None) -> TaskFilter:
 
 
 def is_accepted(retries: Sequence[TaskRetry]) -> bool:
-    """Return whether some broker has sent the task, or still looks for it."""
-    return any(each.sent or each.state is RetryState.RUNNING for each in retries)
+    """Return whether some broker has sent the task, now or earlier, or still looks for it."""
+    return any(it.sent or it.repeated or it.state is RetryState.RUNNING for it in retries)
 
 
 def refusal(
@@ -106,9 +165,19 @@ def refusal(
     """Return the error for a retry by id that no broker has accepted."""
     if any(each.refused for each in retries):
         return Conflict(f"The queue of the task {uuid!r} no longer exists. Its message is kept.")
+    if any(each.unsure for each in retries):
+        return Conflict(
+            f"Cyme cannot tell whether the task {uuid!r} was sent again, because a request was cut "
+            "off while it sent it. Check whether it has run or waits. If not, add --force."
+        )
     state = "" if seen is None else seen.state
     if state and state not in _FAILED:
         return Conflict(f"The task {uuid!r} has not failed: it is {state}.")
+    if any(each.recorded for each in retries):
+        return Conflict(
+            f"The message of the task {uuid!r} was not kept. 'cyme retry {uuid} --anew' sends it "
+            f"from its recorded arguments. {NO_WORKFLOW}"
+        )
     if any(each.gave_way for each in retries):
         return Conflict(
             f"The copy of the task {uuid!r} {_GAVE_WAY}. Send it as a new task. {_SEE_BUDGET}"
@@ -121,6 +190,67 @@ def refusal(
     )
 
 
+def check_same_correction(uuid: str, rerun: Rerun, correction: Correction) -> None:
+    """Raise ``Conflict`` if a failure was run again with other arguments than a correction has."""
+    if rerun.request != correction.digest:
+        as_task = "" if rerun.successor == uuid else f" as {rerun.successor}"
+        raise Conflict(
+            f"The task {uuid!r} was run again already{as_task}, by {rerun.by}, and not with this "
+            "correction. Nothing was sent."
+        )
+
+
+# --- a task without a kept message ---------------------------------------------------------------
+
+
+def call_of(task: TaskSighting, queue: str | None) -> Call:
+    """Return the call of a task as far as it is recorded, or raise ``Conflict``."""
+    if task.state not in UNDONE:
+        raise Conflict(f"The task {task.uuid!r} has not failed. Its state is {task.state}.")
+    if not (task.app and task.name) or task.url:
+        raise Conflict(f"The history lacks the app, the name or the request of {task.uuid!r}.")
+    args = positional_in(task.args)
+    kwargs = keywords_in(task.kwargs)
+    return Call(app=task.app, name=task.name, args=args, kwargs=kwargs, queue=queue)
+
+
+def call_to_send(
+    task: TaskSighting, call: Call, correction: Correction | None, *, has_route: bool
+) -> Call:
+    """Return a recorded call with its correction, or raise the error that keeps it from being sent.
+
+    Args:
+        has_route: Whether the application chooses a queue if the call has none.
+    """
+    queue = correction.queue if correction else None
+    if task.is_broadcast and queue is None:
+        raise Conflict(
+            f"The task {task.uuid!r} is a broadcast, and all workers would run it again."
+        )
+    is_rejected = task.state == "REJECTED" or exception_class(task.exception or "") == "Reject"
+    if correction is None and (is_rejected or task.state == "REVOKED"):
+        why = "its queue may deliver it again" if is_rejected else "it is not meant to run"
+        raise Conflict(f"The task {task.uuid!r} is {task.state}, so {why}.")
+    if call.args is None or call.kwargs is None:
+        raise Conflict(
+            f"Cyme has not recorded all arguments of the task {task.uuid!r}. Send it with all of "
+            f"them: cyme send {call.app} {call.name} ARGUMENT..."
+        )
+    args = correction.positional(call.args) if correction else call.args
+    kwargs = correction.keywords(call.kwargs) if correction else call.kwargs
+    _check_known("args", {f"argument {at}": it for at, it in enumerate(args, start=1)})
+    _check_known("kwargs", kwargs)
+    if not (queue or call.queue or has_route):
+        raise InvalidRequest.of("queue", "is required, because no event has named the queue")
+    return replace(call, args=args, kwargs=kwargs, queue=queue or call.queue)
+
+
+def _check_known(parameter: str, values: Mapping[str, Any]) -> None:
+    if unknown := [name for name, value in values.items() if MASK in json.dumps(value)]:
+        why = f"must have the value of {listed(unknown)}, which is masked or recorded only in part"
+        raise InvalidRequest.of(parameter, why)
+
+
 # --- a retry by filter ---------------------------------------------------------------------------
 
 
@@ -128,6 +258,17 @@ def failed_states(task_filter: TaskFilter) -> tuple[str, ...]:
     """Return the states of a filter whose tasks may be retried."""
     states = (TaskState.FAILURE,) if task_filter.states is None else task_filter.states
     return tuple(str(state) for state in states if state in _FAILED)
+
+
+def takes_expected(task_filter: TaskFilter) -> bool:
+    """Return whether a filter names its failures, so that it means the expected ones too."""
+    return task_filter.failure is not None or task_filter.group is not None
+
+
+def is_expected(task: TaskSighting) -> bool:
+    """Return whether a task has failed on purpose. ``throws=(Exception,)`` excuses no defect."""
+    is_fault_of_code = nature_of(task.exception or "") in {Nature.DEFECT, Nature.MISMATCH}
+    return task.is_expected and not is_fault_of_code
 
 
 def is_unreported(seen: TaskSighting | None, failed_at: float) -> bool:
@@ -205,6 +346,11 @@ def note_on_doubt(uuids: Sequence[str]) -> str:
     )
 
 
+def note_on_unsent(count: int, uuid: str, why: str) -> str:
+    """Return a sentence about the tasks that cannot be sent anew, with the last as an example."""
+    return f"{counted(count, 'task')} cannot be sent anew, such as {uuid}: {why}"
+
+
 def ended(
     retry: TaskRetry, state: RetryState, reason: str, now: float, why_not_kept: Callable[[], str]
 ) -> TaskRetry:
@@ -216,7 +362,7 @@ def ended(
     if retry.gave_way:
         count = f"{'at least ' if retry.gave_way < not_kept else ''}{retry.gave_way}"
         reason = f"{reason} Copies that {_GAVE_WAY}: {count}. {_SEE_BUDGET}".strip()
-    if not_kept > retry.gave_way:
+    if not_kept > max(retry.gave_way, retry.recorded * retry.anew):
         reason = f"{reason} {why_not_kept()}".strip()
     return replace(report, reason=reason, not_kept=not_kept)
 

@@ -1,7 +1,7 @@
-"""Use cases that run failed tasks again, from their original messages.
+"""Use cases that run failed tasks again.
 
-Workers keep the messages of failed tasks at their broker. The event leader of a broker processes
-them, one retry at a time, and selects the tasks by their events. A retry by id enters at ``by_id``.
+The event leader of a broker does that for one request at a time, and selects the tasks by their
+events. A retry by id enters at ``by_id``.
 
 The remote calls name their filter ``wanted``, which is on the wire.
 """
@@ -10,10 +10,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from functools import partial
 from itertools import chain
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 from uuid import uuid4
 
 import gevent
@@ -21,21 +20,19 @@ from gevent.event import AsyncResult
 from gevent.pool import Group
 
 from cyme.brokers.keys import broker_key, queues_at, shares_queues
-from cyme.brokers.task_interfaces import TaskGateway
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import Conflict, CymeError, DeadlineExceeded, Unavailable
+from cyme.errors import Conflict, CymeError, DeadlineExceeded, InvalidRequest, Unavailable
 from cyme.features.retrying import rules
-from cyme.features.retrying.facts import RetryFacts
-from cyme.features.retrying.rules import RetryState, TaskRetry
-from cyme.features.retrying.run import RetryRun
+from cyme.features.retrying.rules import PLAIN, Rerun, RerunOptions, RetryState, TaskRetry
+from cyme.features.retrying.run import RetryRun, RunParts, Unreported
+from cyme.features.retrying.turns import BrokerTurns
 from cyme.features.tasks.reach import LISTED_MAX
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import KeptDetails
-from cyme.monitoring.attempts.attempt import operators_note
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.text.corrections import Correction
 from cyme.text.words import counted
 from cyme.values import replace
 
@@ -66,23 +63,26 @@ class FailedChords(Protocol):
         """Reopen the chords that wait only for some kept tasks, and return their tasks' ids."""
 
 
+class _Request(NamedTuple):
+    """``select`` chooses the tasks in place of the filter and the id."""
+
+    wanted: TaskFilter
+    uuid: str | None
+    rate: float
+    caller: Caller
+    options: RerunOptions = PLAIN
+    select: Callable[[RetryRun], None] | None = None
+
+
 class TaskRetries(UseCases):
-    def __init__(
-        self,
-        context: Context,
-        chords: FailedChords,
-        facts: RetryFacts,
-        telemetry: TaskMonitor,
-        gateway: TaskGateway,
-    ) -> None:
+    def __init__(self, context: Context, chords: FailedChords, parts: RunParts) -> None:
         super().__init__(context)
         self._chords = chords
-        self._facts = facts
-        self._telemetry = telemetry
-        self._gateway = gateway
+        self._parts = parts
+        self._facts = parts.facts
         self._retries: dict[str, TaskRetry] = {}
         self._running: dict[str, RetryRun] = {}
-        self._reserved: list[Broker] = []
+        self.turns = BrokerTurns(lambda one, other: shares_queues(one, other, self._namespace_of))
         self._greenlets = Group()
         self._greenlet_of: dict[str, gevent.Greenlet] = {}
 
@@ -96,6 +96,7 @@ class TaskRetries(UseCases):
         *,
         rate: float,
         dry_run: bool,
+        options: RerunOptions = PLAIN,
         caller: Caller,
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
@@ -108,8 +109,9 @@ class TaskRetries(UseCases):
         if not dry_run:  # the sending branch records the end, but it may die first
             action = "retry of failed tasks requested"
             self._writes.record("tasks.retry-asked", caller, action, app=caller.app)
+        rate = 0.0 if dry_run else rate
         return self.ask_leaders(
-            task_filter, rate=0.0 if dry_run else rate, caller=caller, timeout_s=timeout_s
+            task_filter, rate=rate, options=options, caller=caller, timeout_s=timeout_s
         )
 
     def ask_leaders(
@@ -118,25 +120,29 @@ class TaskRetries(UseCases):
         *,
         uuid: str | None = None,
         rate: float,
+        options: RerunOptions = PLAIN,
         caller: Caller,
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
         """Have the event leader of each broker of a filter begin a retry."""
         require(caller, Role.OPERATOR, "run tasks again")
         by_broker: dict[tuple[str, str], TaskRetry] = {}
+        is_plain = options == PLAIN
+        call = self.retry_on_broker_here if is_plain else self.rerun_on_broker_here
         for broker in self._facts.brokers_of(task_filter):
             _, scope = queues_at((broker_key(broker), broker.options))  # a key prefix, or an app
             if (broker.masked_url, scope) in by_broker:
                 continue  # a leader answers for all brokers that share their queues
             retries = self._leaders.ask(
                 broker,
-                self.retry_on_broker_here,
+                call,
                 broker=broker,
                 wanted=task_filter,
                 uuid=uuid,
                 rate=rate,
                 caller=caller,
                 timeout_s=timeout_s,
+                **({} if is_plain else {"options": options}),
             )
             by_broker |= {(each.broker, scope): each for each in retries}
         return list(by_broker.values())
@@ -152,32 +158,68 @@ class TaskRetries(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> tuple[TaskRetry, ...]:
+        """A plain retry, which a leader of the release before this one can do too."""
+        return self.rerun_on_broker_here(
+            broker, wanted, uuid, rate, PLAIN, caller=caller, timeout_s=timeout_s
+        )
+
+    @remote(writes=True, since=(0, 8))
+    def rerun_on_broker_here(
+        self,
+        broker: Broker,
+        wanted: TaskFilter,
+        uuid: str | None,
+        rate: float,
+        options: RerunOptions,
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> tuple[TaskRetry, ...]:
         """Run the failed tasks of one broker again.
 
         With ``uuid``, only that task is retried, whatever its events show, unless it failed before
         ``wanted.since``. A ``rate`` of 0 only counts.
         """
+        require(caller, Role.OPERATOR, "run tasks again")
+        deadline = self._deadlines.after(timeout_s * CHOICE_PART)
         in_use = self._facts.brokers_of(wanted)
         # This branch may reach the same queues under another URL, or not know the broker yet.
         same = [each for each in in_use if shares_queues(each, broker, self._namespace_of)]
-        return self._retry_on(same or [broker], wanted, uuid, rate, caller, timeout_s)
-
-    def _retry_on(
-        self,
-        brokers: Sequence[Broker],
-        task_filter: TaskFilter,
-        uuid: str | None,
-        rate: float,
-        caller: Caller,
-        timeout_s: float,
-    ) -> tuple[TaskRetry, ...]:
-        self._check_free(brokers, caller)
-        begun = [self._start(broker, task_filter, uuid, rate, caller) for broker in brokers]
-        greenlets = [greenlet for _, greenlet in begun]
-        # Wait for a single task or a count. A longer retry is reported while it runs.
-        if uuid is not None or not rate:
+        try:
+            self.turns.await_free(same or [broker], timeout_s)
+        except Conflict:
+            if uuid is None or (answer := self.first_answer(broker, [uuid], (), caller)) is None:
+                raise
+            return (answer,)
+        request = _Request(wanted, uuid, rate, caller, options)
+        begun = dict(self._start(each, request) for each in same or [broker])
+        greenlets = list(begun.values())
+        if uuid is not None and options.anew:  # its answer needs the new id
+            gevent.joinall(greenlets, timeout=self._deadlines.left_s(deadline))
+        elif uuid is not None or not rate:  # a longer retry is reported while it runs
             gevent.joinall(greenlets, timeout=min(SHORT_RETRY_S, timeout_s / 2))
-        return tuple(self._progress_of(retry) for retry, _ in begun)
+        errors = [each.value for each in greenlets if isinstance(each.value, CymeError)]
+        if errors and uuid is not None and options.anew:
+            raise errors[0]
+        return tuple(map(self._progress_of, begun))
+
+    def first_answer(
+        self, broker: Broker, uuids: Sequence[str], failed: Collection[str], caller: Caller
+    ) -> TaskRetry | None:
+        """Return the reruns of some tasks; None without any, or if a ``failed`` one has none."""
+        notes = self._parts.reruns.closing_notes(uuids)
+        if not notes or not {each.uuid for each in notes}.issuperset(failed):
+            return None
+        latest = max(notes, key=lambda each: each.next_at or 0.0)
+        retry = self._new_retry(broker, _Request(TaskFilter(), None, RATE_DEFAULT, caller))
+        return replace(
+            retry,
+            state=RetryState.DONE,
+            ended_at=retry.began_at,
+            not_kept=0,
+            repeated=len(notes),
+            rerun=Rerun.of(latest),
+        )
 
     def retry_chosen(
         self,
@@ -186,6 +228,7 @@ class TaskRetries(UseCases):
         choose: Choice,
         *,
         rate: float,
+        correction: Correction | None = None,
         caller: Caller,
         timeout_s: float,
     ) -> TaskRetry:
@@ -194,7 +237,8 @@ class TaskRetries(UseCases):
         No other retry runs between the choice and the sending. ``choose`` must make the chords of
         its tasks wait for them. If it raises, so does this, and nothing is sent.
         """
-        self._check_free([broker], caller)
+        require(caller, Role.OPERATOR, "run tasks again")
+        self.turns.await_free([broker], timeout_s)
         chosen = AsyncResult()
 
         def select(run: RetryRun) -> None:
@@ -202,70 +246,39 @@ class TaskRetries(UseCases):
             late = DeadlineExceeded("The check took too long, so nothing was sent. Try again.")
             try:
                 with gevent.Timeout(timeout_s * CHOICE_PART, late):
-                    run.select(choose(run.details()))
+                    run.select(choose(run.details(is_whole=correction is not None)))
             except CymeError as exc:
                 chosen.set_exception(exc)
                 raise
             chosen.set()
 
-        retry_id, greenlet = self._start(broker, TaskFilter(), None, rate, caller, select)
+        options = RerunOptions(correction=correction)
+        request = _Request(TaskFilter(), None, rate, caller, options, select)
+        retry_id, greenlet = self._start(broker, request)
         gevent.wait([chosen, greenlet], timeout=timeout_s, count=1)
         if not chosen.ready():
             reason = self._progress_of(retry_id).reason or "the retry was stopped"
             raise Conflict(f"Nothing was sent: {reason}.")
         chosen.get()  # raises what ``choose`` has raised
         greenlet.join(timeout=min(SHORT_RETRY_S, timeout_s * (1 - CHOICE_PART) / 2))
+        if isinstance(greenlet.value, InvalidRequest):
+            raise greenlet.value
         return self._progress_of(retry_id)
 
     def kept_details(
         self, broker: Broker, uuid: str, *, caller: Caller, timeout_s: float
     ) -> KeptDetails | None:
         """Read a task's kept message with its whole arguments, in turn with the retries."""
-        self._check_free([broker], caller)
-        found: dict[str, KeptDetails] = {}
-
-        def select(run: RetryRun) -> None:
-            found.update(run.details(is_whole=True))
-            run.select(())
-
-        retry_id, greenlet = self._start(broker, TaskFilter(), uuid, 0.0, caller, select)
-        greenlet.join(timeout=timeout_s * CHOICE_PART)
-        greenlet.kill(timeout=timeout_s * (1 - CHOICE_PART) / 2)
-        reading = self._retries[retry_id]
-        if greenlet.dead:
-            del self._retries[retry_id]  # it was no retry
-        if not found and reading.state is not RetryState.DONE:
-            why = reading.reason or "The broker took too long."
-            raise Unavailable(f"The kept messages cannot be read. {why}")
-        return found.get(uuid)
-
-    @contextmanager
-    def turn(self, broker: Broker) -> Iterator[None]:
-        """Let no retry begin on a broker during a block. Raises ``Conflict`` if one runs."""
-        self._check_unused([broker])
-        self._reserved.append(broker)
-        try:
-            yield
-        finally:
-            self._reserved.remove(broker)
-
-    def _check_free(self, brokers: Sequence[Broker], caller: Caller) -> None:
         require(caller, Role.OPERATOR, "run tasks again")
-        self._check_unused(brokers)
-
-    def _check_unused(self, brokers: Sequence[Broker]) -> None:
-        for reserved in self._reserved:
-            if any(shares_queues(reserved, each, self._namespace_of) for each in brokers):
-                raise Conflict(
-                    f"The deletion of an app is reading the failed tasks on the broker "
-                    f"{reserved.masked_url}. Try again."
-                )
-        for run in self._running.values():
-            if any(shares_queues(run.broker, each, self._namespace_of) for each in brokers):
-                raise Conflict(
-                    f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
-                    "until it ends (GET /cluster/tasks/retry/)."
-                )
+        self.turns.await_free([broker], timeout_s)
+        run = RetryRun(self._parts, broker, caller, rate=0.0)
+        run.select([uuid])
+        late = DeadlineExceeded("The broker took too long.")
+        try:
+            with self.turns.taken(broker), gevent.Timeout(timeout_s * CHOICE_PART, late):
+                return run.details(is_whole=True).get(uuid)
+        except CymeError as exc:
+            raise Unavailable(f"The kept messages cannot be read. {exc.detail}") from exc
 
     def retries(self) -> Sequence[TaskRetry]:
         """Return the latest retries of all branches, the newest first."""
@@ -306,115 +319,110 @@ class TaskRetries(UseCases):
 
     # --- one retry -------------------------------------------------------------------------------
 
-    def _start(
-        self,
-        broker: Broker,
-        task_filter: TaskFilter,
-        uuid: str | None,
-        rate: float,
-        caller: Caller,
-        select: Callable[[RetryRun], None] | None = None,
-    ) -> tuple[str, gevent.Greenlet]:
-        """Start a retry in the background; return its id and its greenlet."""
-        apps = task_filter.apps or ()
-        retry = TaskRetry(
+    def _new_retry(self, broker: Broker, request: _Request) -> TaskRetry:
+        apps = request.wanted.apps or ()
+        return TaskRetry(
             id=str(uuid4()),
             branch=self._records.branch_id,
             broker=broker.masked_url,
-            by=caller.name,
-            dry_run=not rate,
-            rate=rate,
+            by=request.caller.name,
+            dry_run=not request.rate,
+            rate=request.rate,
             began_at=self._clock.wall(),
-            app=caller.app or (apps[0] if len(apps) == 1 else ""),
+            app=request.caller.app or (apps[0] if len(apps) == 1 else ""),
+            anew=request.options.anew,
         )
+
+    def _start(self, broker: Broker, request: _Request) -> tuple[str, gevent.Greenlet]:
+        """Start a retry in the background; return its id and its greenlet."""
+        retry = self._new_retry(broker, request)
         for old in rules.to_forget(list(self._retries), self._running, REMEMBERED_MAX):
             del self._retries[old]
         self._retries[retry.id] = retry
-        task_filter = self._facts.narrowed(task_filter, broker)
-        run = self._new_run(retry, broker, task_filter, uuid, caller, is_chosen=select is not None)
+        request = request._replace(wanted=self._facts.narrowed(request.wanted, broker))
+        run = self._new_run(retry, broker, request)
         self._running[retry.id] = run
-        greenlet = self._greenlets.spawn(self._run, retry, run, task_filter, caller, select)
+        self.turns.take(broker)
+        greenlet = self._greenlets.spawn(self._run, retry, run, request)
         self._greenlet_of[retry.id] = greenlet
         return retry.id, greenlet
 
-    def _new_run(
-        self,
-        retry: TaskRetry,
-        broker: Broker,
-        task_filter: TaskFilter,
-        uuid: str | None,
-        caller: Caller,
-        *,
-        is_chosen: bool,
-    ) -> RetryRun:
+    def _new_run(self, retry: TaskRetry, broker: Broker, request: _Request) -> RetryRun:
         facts = self._facts
-        is_by_id = uuid is not None
-        # A retry by id or by choice sends no other task, so only a filter finds unreported ones.
-        is_by_filter = not is_by_id and not is_chosen
+        wanted = request.wanted
+        unreported = None
+        if request.uuid is None and request.select is None:
+            plans = facts.plans_on(broker)
+            unreported = Unreported(
+                among=partial(facts.unreported, retry.began_at),
+                matches=partial(facts.message_matches, wanted, plans, only_app=request.caller.app),
+                takes_expected=rules.takes_expected(wanted),
+            )
         return RetryRun(
-            tasks=self._gateway,
-            broker=broker,
-            clock=self._clock,
-            message_matches=partial(
-                facts.message_matches, task_filter, facts.plans_on(broker), only_app=caller.app
-            ),
-            has_succeeded=facts.has_succeeded,
+            self._parts,
+            broker,
+            request.caller,
             rate=retry.rate,
-            on_sent=partial(self._note_resent, caller),
-            selected=set() if uuid is None else {uuid},
-            since=(task_filter.since or 0.0) if is_by_id else 0.0,
-            unreported=partial(facts.unreported, retry.began_at) if is_by_filter else None,
+            options=request.options,
+            since=0.0 if request.uuid is None else wanted.since or 0.0,
+            unreported=unreported,
         )
 
-    def _run(
-        self,
-        retry: TaskRetry,
-        run: RetryRun,
-        task_filter: TaskFilter,
-        caller: Caller,
-        select: Callable[[RetryRun], None] | None,
-    ) -> None:
+    def _run(self, retry: TaskRetry, run: RetryRun, request: _Request) -> CymeError | None:
+        """Do a retry, and return the error that has kept a task from being sent."""
         state = RetryState.STOPPED  # if the greenlet is killed
         reason = ""
         try:
-            if select is not None:
-                select(run)
-                run.note_awaited(run.selected)
-            elif not run.selected:
-                selection = self._facts.select(task_filter)
-                run.select(selection.uuids)
-                reason = selection.note
-                self._retries[retry.id] = replace(retry, cancelled=selection.cancelled)
-                # Afterwards no message would be left that has the callback of a chord.
-                run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
+            note = self._select(retry, run, request)
             run.run()
-            if retry.dry_run:
-                tasks = self._facts.described(run.first_kept(LISTED_MAX))
+            if retry.dry_run or retry.anew:
+                tasks = self._facts.described(run.first_sent(LISTED_MAX))
                 self._retries[retry.id] = replace(self._retries[retry.id], tasks=tasks)
-            in_doubt = rules.note_on_doubt(sorted(run.in_doubt - run.selected))
             state = RetryState.DONE
-            reason = f"{reason} {in_doubt}".strip()
+            reason = " ".join(filter(None, (note, *_notes_of(run))))
         except CymeError as exc:
             state = RetryState.FAILED
             reason = exc.detail
+            return exc
         except Exception:  # the top of a greenlet
             logger.exception("running tasks again failed")
             state = RetryState.FAILED
             reason = "an internal error; see the branch's log"
         finally:
-            self._end(retry.id, state, reason, task_filter, caller)
+            self._end(retry.id, state, reason, request)
+        return run.refusal
 
-    def _end(
-        self, retry_id: str, state: RetryState, reason: str, task_filter: TaskFilter, caller: Caller
-    ) -> None:
-        why_not_kept = partial(self._facts.why_not_kept, task_filter)
+    def _select(self, retry: TaskRetry, run: RetryRun, request: _Request) -> str:
+        """Give a run its tasks, and return a note on them."""
+        if request.select is not None:
+            request.select(run)
+            run.note_awaited(run.selected)
+            return ""
+        if request.uuid is not None:
+            run.select([request.uuid])
+            return ""
+        selection = self._facts.select(request.wanted)
+        run.select(selection.tasks, selection.tasks)
+        run.expected |= selection.expected
+        self._retries[retry.id] = replace(retry, cancelled=selection.cancelled)
+        # Afterwards no message would be left that has the callback of a chord.
+        run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
+        return selection.note
+
+    def _end(self, retry_id: str, state: RetryState, reason: str, request: _Request) -> None:
+        why_not_kept = partial(self._facts.why_not_kept, request.wanted)
         retry = self._progress_of(retry_id)
+        run = self._running.pop(retry_id)
+        del self._greenlet_of[retry_id]
+        self.turns.give_back(run.broker)
+        correction = request.options.correction
+        if note := run.note_on(correction.uuid if correction else request.uuid or ""):
+            retry = replace(retry, rerun=Rerun.of(note))
         ended = rules.ended(retry, state, reason, self._clock.wall(), why_not_kept)
         self._retries[retry_id] = ended
-        del self._running[retry_id], self._greenlet_of[retry_id]
         if ended.sent:
             action = f"{counted(ended.sent, 'failed task')} run again"
-            self._writes.record("tasks.retried", caller, action, app=caller.app)
+            self._writes.record("tasks.retried", request.caller, action, app=request.caller.app)
 
     def _progress_of(self, retry_id: str) -> TaskRetry:
         retry = self._retries[retry_id]
@@ -423,18 +431,24 @@ class TaskRetries(UseCases):
             return retry
         return replace(
             retry,
-            matched=len(run.selected),
+            matched=run.matched,
             kept=run.kept,
             sent=run.sent,
             succeeded=len(run.succeeded),
-            refused=len(run.refused),
-            unsure=len(run.unsure),
+            refused=run.refused,
+            unsure=run.unsure,
             in_chord=len(run.in_chord),
             gave_way=run.gave_way,
+            repeated=len(run.repeated),
+            expected=len(run.expected),
+            recorded=len(run.recorded),
         )
 
-    def _note_resent(self, caller: Caller, uuid: str, failed_at: float, is_sent: bool) -> None:
-        at = self._clock.wall() if is_sent else None
-        self._telemetry.history.note_attempt(operators_note(uuid, failed_at, by=caller.name, at=at))
-        for ledger in self._telemetry.collecting.ledgers().values():
-            ledger.recents.set_resent(uuid, at)
+
+def _notes_of(run: RetryRun) -> Iterator[str]:
+    yield rules.note_on_doubt(sorted(run.in_doubt - run.selected))
+    if run.options.anew and run.unsendable is not None:
+        uuid, error = run.unsendable
+        yield rules.note_on_unsent(run.unsendables, uuid, error.detail)
+    if run.options.anew and run.refused and run.refusal is not None:
+        yield run.refusal.detail

@@ -111,8 +111,7 @@ class TaskSending(UseCases):
         if source is None and queue is None and has_usual_queue:
             queue = USUAL_QUEUE
         request = TaskRequest(
-            # An id that a branch generates identifies the result as one that Cyme keeps.
-            id=task_id or (self._gateway.new_id() if source is None else str(uuid4())),
+            id=task_id or self.new_id(app, timeout_s=timeout_s),
             name=name,
             arguments=json.dumps([list(args), dict(kwargs or {})]),
             queue=queue,
@@ -136,6 +135,14 @@ class TaskSending(UseCases):
             request = replace(request, id=sent_as)
         self._record(app, request, caller)
         return request.id
+
+    def new_id(self, app: str, *, timeout_s: float) -> str:
+        """Return an id for a task of an app. That may load its application."""
+        record = self._find.app(app)
+        self._applications.insist_on(record, timeout_s)
+        has_application = self._applications.source_of(record) is not None
+        # An id that a branch generates identifies the result as one that Cyme keeps.
+        return str(uuid4()) if has_application else self._gateway.new_id()
 
     @remote(writes=True)
     def apply_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> str:

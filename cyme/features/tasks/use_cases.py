@@ -21,6 +21,7 @@ from cyme.features.tasks.reach import GAPS_COUNTED_MAX
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.reruns import UNDONE, is_closed, note_on
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
@@ -262,7 +263,7 @@ class TaskReports(UseCases):
             states = wanted.states or (str(TaskState.FAILURE),)
             failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
             members = (each for each in failed if failure_id(each) == wanted.failure)
-            yield from islice(members, wanted.limit)
+            yield from islice(self.still_open(members), wanted.limit)
             return
         left = min(wanted.limit, SELECTED_MAX)
         while left > 0:
@@ -274,6 +275,39 @@ class TaskReports(UseCases):
             left -= len(page.tasks)
             wanted = replace(wanted, cursor=page.cursor)
             gevent.sleep(YIELD_S)
+
+    def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
+        """Yield the tasks, but for the failures that an operator has run again."""
+        rest = iter(tasks)
+        while some := list(islice(rest, FOUND_AT_A_TIME)):
+            notes, _ = self.operators_notes([it.uuid for it in some if it.state in UNDONE])
+            yield from (each for each in some if not is_closed(notes.get(each.uuid, ()), each))
+
+    def successor_of(self, task: TaskSighting) -> str | None:
+        """Return the new id under which an operator has run a task's failure again, if any."""
+        notes, _ = self.operators_notes([task.uuid] if task.state in UNDONE else [])
+        note = note_on(notes.get(task.uuid, ()), task)
+        return None if note is None or note.is_unconfirmed else note.next_uuid
+
+    def operators_notes(self, uuids: Sequence[str]) -> tuple[dict[str, list[Attempt]], bool]:
+        """Return the notes on the reruns of some tasks, and whether all histories were read."""
+        if not uuids:
+            return {}, True
+        needed = self._telemetry.copies.needed()
+        call = self.operators_notes_here
+        parts = self._peers.ask_all(needed, call, timeout_s=FIND_S, uuids=tuple(uuids))
+        by_id: dict[str, list[Attempt]] = {}
+        for notes, _ in parts.values():
+            for note in notes:
+                by_id.setdefault(note.uuid, []).append(note)
+        return by_id, sum(is_whole for _, is_whole in parts.values()) == len(needed)
+
+    @remote(writes=False, since=(0, 8))
+    def operators_notes_here(
+        self, uuids: tuple[str, ...], *, timeout_s: float
+    ) -> tuple[tuple[Attempt, ...], bool]:
+        notes, is_whole = self._telemetry.queries.notes(uuids, timeout_s=timeout_s)
+        return tuple(notes), is_whole
 
     @remote(writes=False)
     def find_tasks_here(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> FoundTasks:

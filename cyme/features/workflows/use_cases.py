@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec import Struct
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CannotContinue, NotFound
+from cyme.errors import CannotContinue, Conflict, NotFound
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying.rules import TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
@@ -25,13 +26,21 @@ from cyme.features.workflows.facts import WorkflowFacts
 from cyme.features.workflows.rules import continuing, gaps
 from cyme.features.workflows.rules.drawing import Row, period_of, rows_of
 from cyme.features.workflows.rules.relatives import Relatives, relatives_of
-from cyme.features.workflows.rules.shape import UNKNOWN, Progress, Shape, progress_of, shape_of
+from cyme.features.workflows.rules.shape import (
+    FAILED,
+    UNKNOWN,
+    Progress,
+    Shape,
+    progress_of,
+    shape_of,
+)
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import workflow_task
 from cyme.peers.remote import remote
+from cyme.text.corrections import Correction
 
 #: The details of one task count this many of its relatives, because the page polls them.
 RELATIVES_MAX: Final = 1_000
@@ -137,7 +146,7 @@ class Workflows(UseCases):
     # --- continuing ------------------------------------------------------------------------------
 
     def continue_if_awaited(
-        self, uuid: str, *, caller: Caller, timeout_s: float
+        self, uuid: str, correction: Correction | None = None, *, caller: Caller, timeout_s: float
     ) -> TaskRetry | None:
         """Continue a workflow whose chord waits only for this task or group; else return None."""
         require(caller, Role.OPERATOR, "run tasks again")
@@ -145,34 +154,85 @@ class Workflows(UseCases):
         shape = shape_of(tasks.values())
         if continuing.is_all_that_failed(shape, uuid):
             with suppress(CannotContinue):  # the task itself may still be able to run again
-                return self._ask_leader(uuid, shape, RATE_DEFAULT, caller, timeout_s).retry
+                return self._ask_leader(
+                    uuid, shape, RATE_DEFAULT, caller, timeout_s, correction
+                ).retry
         return None
 
     def continue_(self, uuid: str, *, rate: float, dry_run: bool, caller: Caller) -> Continued:
         """Run the failed tasks of a workflow again, so that the rest follows.
+
+        If they were run again already, this returns that answer, and sends nothing.
 
         Raises:
             Conflict: It cannot continue, or nothing has failed. Nothing was sent.
         """
         require(caller, Role.OPERATOR, "run tasks again")
         shape, _ = self._shape(uuid)
-        return self._ask_leader(uuid, shape, 0.0 if dry_run else rate, caller, CONTINUE_TIMEOUT_S)
+        rate = 0.0 if dry_run else rate
+        try:
+            return self._ask_leader(uuid, shape, rate, caller, CONTINUE_TIMEOUT_S)
+        except Conflict:
+            if (earlier := self._first_answer(uuid, caller)) is None:
+                raise
+            return earlier
+
+    def _first_answer(self, uuid: str, caller: Caller) -> Continued | None:
+        shape, _ = self._shape(uuid)  # another request may have continued it meanwhile
+        tasks = [step.task for step in shape.steps.values() if step.task]
+        failed = {task.uuid for task in tasks if task.state in FAILED}
+        app = next(filter(None, (self._records.app(task.app) for task in tasks)), None)
+        if app is None:
+            return None
+        uuids = [task.uuid for task in tasks]
+        retry = self._retries.first_answer(self._find.broker_of(app), uuids, failed, caller)
+        if retry is None:
+            return None
+        return Continued(tasks=retry.repeated, following=0, chords=0, left_out=0, retry=retry)
 
     def _ask_leader(
-        self, uuid: str, shape: Shape, rate: float, caller: Caller, timeout_s: float
+        self,
+        uuid: str,
+        shape: Shape,
+        rate: float,
+        caller: Caller,
+        timeout_s: float,
+        correction: Correction | None = None,
     ) -> Continued:
         task = continuing.candidates(shape)[0]
         instance = self._records.instance(task.instance)
         broker = self._find.broker_of(instance or self._chords.app_of(task))
-        call = self.continue_workflow_here
-        ask = self._leaders.ask
-        return ask(
-            broker, call, broker=broker, uuid=uuid, rate=rate, caller=caller, timeout_s=timeout_s
+        ask = partial(
+            self._leaders.ask,
+            broker=broker,
+            uuid=uuid,
+            rate=rate,
+            caller=caller,
+            timeout_s=timeout_s,
         )
+        if correction is None:
+            return ask(broker, self.continue_workflow_here)
+        return ask(broker, self.continue_corrected_here, correction=correction)
 
     @remote(writes=True)
     def continue_workflow_here(
         self, broker: Broker, uuid: str, rate: float, *, caller: Caller, timeout_s: float
+    ) -> Continued:
+        """A plain continue, which a leader of the release before this one can do too."""
+        return self.continue_corrected_here(
+            broker, uuid, rate, None, caller=caller, timeout_s=timeout_s
+        )
+
+    @remote(writes=True, since=(0, 8))
+    def continue_corrected_here(
+        self,
+        broker: Broker,
+        uuid: str,
+        rate: float,
+        correction: Correction | None,
+        *,
+        caller: Caller,
+        timeout_s: float,
     ) -> Continued:
         """Continue a workflow on one broker. A ``rate`` of 0 only checks."""
         deadline = self._deadlines.after(timeout_s)
@@ -187,6 +247,8 @@ class Workflows(UseCases):
 
         def choose(kept: Mapping[str, KeptDetails]) -> Collection[str]:
             decided.append(plan := continuing.continuation(shape, kept, cancelled))
+            if correction is not None and not (uuid in plan.uuids and kept[uuid].shape):
+                raise continuing.final(f"the message of its task {uuid} cannot be corrected")
             if plan.chords:
                 self._chords.reopen(self._chords.app_of(tasks[0]), plan, not rate, deadline)
             return plan.uuids
@@ -196,6 +258,7 @@ class Workflows(UseCases):
             [task.uuid for task in tasks],
             choose,
             rate=rate,
+            correction=correction,
             caller=caller,
             timeout_s=self._deadlines.left_s(deadline),
         )

@@ -153,16 +153,17 @@ class FailedTaskKeeper:
         if getattr(request, "is_kept_by_cyme", False):
             return
         request.is_kept_by_cyme = True
-        self.keep_message(request.id, request.message)
+        is_expected = getattr(request, "cyme_is_expected", False)
+        self.keep_message(request.id, request.message, is_expected=is_expected)
 
-    def keep_message(self, task_id: str, message: Any) -> None:
+    def keep_message(self, task_id: str, message: Any, *, is_expected: bool = False) -> None:
         """Keep a message under the id of its task; never raises."""
         try:
-            self._keep(task_id, message)
+            self._keep(task_id, message, is_expected)
         except Exception:  # noqa: BLE001 - the worker goes on all the same
             self._warn_once("The message of a failed task could not be kept", exc_info=True)
 
-    def _keep(self, task_id: str, message: Any) -> None:
+    def _keep(self, task_id: str, message: Any, is_expected: bool) -> None:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # a retry would make all workers run it
@@ -170,6 +171,7 @@ class FailedTaskKeeper:
             "id": task_id,
             "worker": self._worker.hostname,
             "queue": queue_of(self._worker.consumer, message),
+            "is_expected": is_expected,
         }
         if app := attached_app():
             about["app"] = app

@@ -29,6 +29,10 @@ class Attempt(Struct, frozen=True, kw_only=True):
         next_by: The operator who has retried it, and ``next_at`` when, by the branch's clock.
         left_out: How many attempts after this one were dropped for ``ATTEMPTS_MAX``.
         release_number: The release that its instance ran. It is not stored, but looked up.
+        next_uuid: The id under which the operator has sent it, if that is not its own.
+        seen_at: In an operator's note, the time of the task's row when the note was made.
+        request: In such a note, a digest of the operator's correction.
+        is_unconfirmed: In such a note, whether the broker has yet to accept the task.
     """
 
     uuid: str
@@ -45,6 +49,10 @@ class Attempt(Struct, frozen=True, kw_only=True):
     next_at: float | None = None
     left_out: int = 0
     release_number: int | None = None
+    next_uuid: str | None = None
+    seen_at: float | None = None
+    request: str | None = None
+    is_unconfirmed: bool = False
 
     @property
     def at(self) -> float:
@@ -53,19 +61,10 @@ class Attempt(Struct, frozen=True, kw_only=True):
 
     @property
     def is_operators_note(self) -> bool:
-        """Whether it comes from a kept message, which has only the time of the failure."""
+        """Whether it records a rerun, and so has only the time of the failure (``reruns``)."""
         return self.worker is None and self.started_at is None
 
-
-def operators_note(uuid: str, failed_at: float, *, by: str, at: float | None) -> Attempt:
-    """Return the record that a failure was retried. Without ``at``, it takes such a record back."""
-    if at is None:
-        return Attempt(uuid=uuid, state="FAILURE", ended_at=failed_at)
-    return Attempt(
-        uuid=uuid,
-        state="FAILURE",
-        ended_at=failed_at,
-        next_cause=Cause.OPERATOR,
-        next_by=by,
-        next_at=at,
-    )
+    @property
+    def is_of_message(self) -> bool:
+        """Whether an operator's note has the time of a kept message, and not only of the row."""
+        return self.ended_at != self.seen_at

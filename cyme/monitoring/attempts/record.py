@@ -131,6 +131,7 @@ class TaskRecord(Struct, gc=False):
     resent_at: float | None = None
     returned: str = ""
     deaths: int = 0
+    is_expected: bool = False
 
 
 def record_of(
@@ -214,6 +215,7 @@ def _take_last(record: TaskRecord, event: TaskEvent) -> None:
     record.usage = event.usage or UNMEASURED
     record.result = event.result
     record.exception = event.exception
+    record.is_expected = event.is_expected
     if event.traceback:
         record.traceback = event.traceback
         record.place = location_in(event.traceback, record.name)
@@ -418,7 +420,7 @@ _SHARED: Final = set(TaskRecord.__struct_fields__) & set(TaskEvent.__struct_fiel
 
 #: The fields that a record has from its worker, from its last event and from its first ones.
 _OF_WORKER: Final = ("pid", "release", "statement")
-_OF_LAST: Final = ("runtime_s", "usage", "result", "exception", "traceback")
+_OF_LAST: Final = ("runtime_s", "usage", "result", "exception", "traceback", "is_expected")
 _OF_CALL: Final = _SHARED - {
     *("kind", "uuid", "at", "returned", "deaths"),
     *_OF_WORKER,

@@ -42,7 +42,7 @@ _FIELDS: Final = field_names(Attempt)
 def timeline(task: TaskSighting, records: Iterable[Attempt]) -> list[Attempt]:
     """Return the attempts of a task, the first one first."""
     own = [each for each in records if _is_of(task, each)]
-    notes = [each for each in own if each.is_operators_note]
+    notes = [each for each in own if each.is_operators_note and not each.is_unconfirmed]
     reported = [each for each in own if not each.is_operators_note]
     attempts: list[Attempt] = []
     for part in (*reported, *attempts_in(task)):
@@ -119,7 +119,7 @@ def _joined(known: Attempt, part: Attempt) -> Attempt:
 
 def _add_note(attempts: list[Attempt], note: Attempt) -> None:
     def distance_s(attempt: Attempt) -> float:
-        return abs((attempt.ended_at or attempt.at) - note.at)
+        return abs((attempt.ended_at or attempt.at) - (note.seen_at or note.at))
 
     free = (each for each in attempts if each.next_cause is not Cause.OPERATOR)
     failure = min((each for each in free if each.state in _FAILED), key=distance_s, default=None)
@@ -129,6 +129,7 @@ def _add_note(attempts: list[Attempt], note: Attempt) -> None:
             next_cause=note.next_cause or failure.next_cause,
             next_by=note.next_by,
             next_at=note.next_at,
+            next_uuid=note.next_uuid,
         )
     elif not any(each.left_out for each in attempts):  # then no branch has heard of the failure
         attempts.append(note)

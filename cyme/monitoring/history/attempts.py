@@ -14,7 +14,8 @@ from typing import Any, Final
 from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
 from cyme.monitoring.attempts.timeline import attempts_in
 from cyme.monitoring.history import rows
-from cyme.monitoring.history.columns import packed_id, text_id
+from cyme.monitoring.history.columns import id_text, packed_id, text_id
+from cyme.monitoring.history.schema import LISTED_IDS, listed_ids
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.positions import first_position
 
@@ -22,12 +23,15 @@ from cyme.monitoring.positions import first_position
 _INSERT: Final = """
 INSERT INTO attempts (
     uuid, is_note, at, position, state, started, ended, app, worker, "release",
-    exception, traceback, next_cause, next_by, next_at
+    exception, traceback, next_cause, next_by, next_at,
+    next_uuid, seen_at, request, is_unconfirmed
 ) VALUES {}
 ON CONFLICT (uuid, is_note, at) DO UPDATE SET
     position = excluded.position, state = excluded.state, ended = excluded.ended,
     exception = excluded.exception, traceback = excluded.traceback,
-    next_cause = excluded.next_cause, next_by = excluded.next_by, next_at = excluded.next_at
+    next_cause = excluded.next_cause, next_by = excluded.next_by, next_at = excluded.next_at,
+    next_uuid = excluded.next_uuid, seen_at = excluded.seen_at, request = excluded.request,
+    is_unconfirmed = excluded.is_unconfirmed
 """
 
 _CROWDED: Final = f"""
@@ -48,12 +52,10 @@ UPDATE attempts SET left_out = left_out + :dropped WHERE {_OF_TASK} AND at = {_F
 """
 
 _SELECT: Final = """
-SELECT
-    state, started, ended, app, worker, "release",
-    (SELECT text FROM texts WHERE id = attempts.exception),
-    (SELECT text FROM texts WHERE id = attempts.traceback),
-    next_cause, next_by, next_at, left_out
-FROM attempts WHERE uuid = ?
+SELECT attempts.*,
+    (SELECT text FROM texts WHERE id = attempts.exception) AS exception_text,
+    (SELECT text FROM texts WHERE id = attempts.traceback) AS traceback_text
+FROM attempts
 """
 
 
@@ -103,31 +105,47 @@ def _row(attempt: Attempt) -> tuple[Any, ...]:
         attempt.next_cause,
         attempt.next_by,
         attempt.next_at,
+        attempt.next_uuid,
+        attempt.seen_at,
+        attempt.request,
+        attempt.is_unconfirmed or None,
     )
 
 
 def find(path: Path, uuid: str, timeout_s: float) -> list[Attempt]:
     """Return the records of a task. Raises the same errors as ``search``."""
+    return _selected(path, "uuid = ?", (packed_id(uuid),), timeout_s)
+
+
+def notes(path: Path, uuids: Sequence[str], timeout_s: float) -> list[Attempt]:
+    """Return the operators' notes on some tasks. Raises the same errors as ``search``."""
+    return _selected(path, f"uuid IN ({LISTED_IDS}) AND is_note = 1", listed_ids(uuids), timeout_s)
+
+
+def _selected(path: Path, where: str, values: Sequence[object], timeout_s: float) -> list[Attempt]:
     with reading(path, timeout_s) as db:
-        found = db.execute(_SELECT, (packed_id(uuid),)).fetchall()
-    return [_attempt(uuid, row) for row in found]
+        db.row_factory = sqlite3.Row
+        found = db.execute(f"{_SELECT} WHERE {where}", values).fetchall()
+    return [_attempt(row) for row in found]
 
 
-def _attempt(uuid: str, row: Sequence[Any]) -> Attempt:
-    state, started, ended, app, worker, release, exception, traceback, *rest = row
-    next_cause, next_by, next_at, left_out = rest
+def _attempt(row: sqlite3.Row) -> Attempt:
     return Attempt(
-        uuid=uuid,
-        state=state,
-        started_at=started,
-        ended_at=ended,
-        app=app,
-        worker=worker,
-        release=release,
-        exception=exception,
-        traceback=traceback,
-        next_cause=Cause(next_cause) if next_cause else None,
-        next_by=next_by,
-        next_at=next_at,
-        left_out=left_out,
+        uuid=id_text(row["uuid"]),
+        state=row["state"],
+        started_at=row["started"],
+        ended_at=row["ended"],
+        app=row["app"],
+        worker=row["worker"],
+        release=row["release"],
+        exception=row["exception_text"],
+        traceback=row["traceback_text"],
+        next_cause=Cause(row["next_cause"]) if row["next_cause"] else None,
+        next_by=row["next_by"],
+        next_at=row["next_at"],
+        left_out=row["left_out"],
+        next_uuid=row["next_uuid"],
+        seen_at=row["seen_at"],
+        request=row["request"],
+        is_unconfirmed=bool(row["is_unconfirmed"]),
     )

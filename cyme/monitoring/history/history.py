@@ -14,7 +14,7 @@ import logging
 import sqlite3
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -216,6 +216,24 @@ class TaskHistory:
             now = self.clock.wall()
             self.note_loss(Span(now - IN_FLIGHT_S, now, Reason.DROPPED.value))
 
+    def add_notes(self, notes: Sequence[Attempt]) -> None:
+        """Queue operators' notes for writing. Without a file, the latest stay in memory."""
+        if self.writer is None:
+            self._attempts += notes
+            del self._attempts[:-UNWRITABLE_MAX]
+            return
+        for note in notes:
+            self.note_attempt(note)
+
+    def write_notes(self, notes: Sequence[Attempt]) -> bool:
+        """Write operators' notes now, and return whether they last as long as their tasks."""
+        has_room = len(self._attempts) + len(notes) <= self._room
+        self.add_notes(notes)
+        if self.writer is None:
+            return True
+        self.write()
+        return has_room and self.is_well
+
     @property
     def is_crowded(self) -> bool:
         return self.is_well and len(self._unwritten) > UNWRITTEN_MAX / 2
@@ -377,9 +395,9 @@ class TaskHistory:
         """Return the rows that wait to be written for some tasks."""
         return self._rows(self._unwritten[uuid] for uuid in uuids if uuid in self._unwritten)
 
-    def unwritten_attempts(self, uuid: str) -> list[Attempt]:
-        """Return the records of a task's attempts that wait to be written, the latest first."""
-        return [each for each in reversed(self._attempts) if each.uuid == uuid]
+    def unwritten_attempts(self, uuids: Container[str]) -> list[Attempt]:
+        """Return the records of some tasks' attempts that wait to be written, the latest first."""
+        return [each for each in reversed(self._attempts) if each.uuid in uuids]
 
     def unwritten_spans(self) -> list[Span]:
         return [*self._spans.values(), *self.listening()]

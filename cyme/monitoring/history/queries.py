@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from cyme.errors import Unavailable
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.reruns import latest_versions
 from cyme.monitoring.history import (
     attempts,
     charts,
@@ -126,9 +127,16 @@ class HistoryQueries:
 
     def attempts(self, uuid: str, *, timeout_s: float) -> tuple[list[Attempt], bool]:
         """Return the records of a task's attempts, and whether all files could be read."""
-        waiting = self._history.unwritten_attempts(uuid)[:UNWRITTEN_ATTEMPTS_SHOWN]
+        waiting = self._history.unwritten_attempts({uuid})[:UNWRITTEN_ATTEMPTS_SHOWN]
         parts, is_whole = self._read(attempts.find, uuid, timeout_s=timeout_s)
-        return [*waiting, *chain(*parts)], is_whole and self._history.is_well
+        return latest_versions(chain(waiting, *parts)), is_whole and self._history.is_well
+
+    def notes(self, uuids: Sequence[str], *, timeout_s: float) -> tuple[list[Attempt], bool]:
+        """Return the operators' notes on some tasks, and whether all files could be read."""
+        unwritten = self._history.unwritten_attempts(set(uuids))
+        waiting = [each for each in unwritten if each.is_operators_note]
+        parts, is_whole = self._read(attempts.notes, uuids, timeout_s=timeout_s)
+        return latest_versions(chain(waiting, *parts)), is_whole
 
     def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
         """Return the tasks that certainly had no end and no other event here after given times.

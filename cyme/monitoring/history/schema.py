@@ -184,8 +184,16 @@ CREATE TABLE IF NOT EXISTS word_parts (
 CREATE TABLE IF NOT EXISTS vocabulary (word TEXT PRIMARY KEY, last INTEGER) WITHOUT ROWID;
 """
 
-#: The columns that ``tasks`` gets if it lacks them, likewise.
-_ADDED_COLUMNS: Final = TYPES | {"is_indexed": "INTEGER"}
+#: The columns that a table gets if it lacks them, likewise.
+_ADDED_COLUMNS: Final = {
+    "tasks": TYPES | {"is_indexed": "INTEGER"},
+    "attempts": {
+        "next_uuid": "TEXT",
+        "seen_at": "REAL",
+        "request": "TEXT",
+        "is_unconfirmed": "INTEGER",
+    },
+}
 
 
 def connect(path: Path) -> sqlite3.Connection:
@@ -285,10 +293,11 @@ def _prepare(db: sqlite3.Connection) -> None:
         error.sqlite_errorcode = sqlite3.SQLITE_NOTADB
         raise error
     db.executescript(_ADDITIONS)
-    present = {name for (name,) in db.execute("SELECT name FROM pragma_table_info('tasks')")}
-    for name, kind_of_column in _ADDED_COLUMNS.items():
-        if name not in present:
-            db.execute(f"ALTER TABLE tasks ADD COLUMN {name} {kind_of_column}")
+    for table, columns in _ADDED_COLUMNS.items():
+        present = {name for (name,) in db.execute("SELECT name FROM pragma_table_info(?)", [table])}
+        for name, kind_of_column in columns.items():
+            if name not in present:
+                db.execute(f"ALTER TABLE {table} ADD COLUMN {name} {kind_of_column}")
     for column in (each.column for each in FIELDS.values() if each.filter is True):
         index = f"tasks_by_{column} ON tasks ({column}) WHERE {column} IS NOT NULL"
         db.execute(f"CREATE INDEX IF NOT EXISTS {index}")

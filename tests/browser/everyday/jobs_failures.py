@@ -139,11 +139,49 @@ def test_run_a_failed_task_with_a_corrected_argument(shop, recording, person):
     eventually(lambda: f"{uuid}/correct" in shop.audit(), STEP_S)
 
     uuid = shop.reaches(shop.send("greet", other, email="bo", password="hunter2-x"), "FAILURE")
-    refused = shop.cyme("correct", uuid, "-k", "email=bo@example.com", code=2)
-    assert "value of password" in refused.err
-    sent = shop.cyme("correct", uuid, "-k", "email=bo@example.com", "-k", "password=hunter2-x")
-    shop.reaches(sent.out.strip(), "SUCCESS")
+    person.start()
+    person.go("Tasks")
+    person.click(person.main.locator(f"table a[href$='{uuid}']").first)
+    person.press("Correct and send")
+    person.type(keywords, '{"email":"bo@example.com","password":"********"}')
+    keywords.press("Enter")
+    if shop.kind == "plain":  # it has kept no message with the password
+        expect(keywords).to_have_attribute("aria-invalid", "true")
+        keywords.fill('{"email":"bo@example.com","password":"hunter2-x"}')
+        keywords.press("Enter")
+    expect(person.main.locator(".task-state")).to_have_text("done", timeout=WORKER_MS)
     assert shop.ledger(other) == ["bo@example.com"]
+    person.page.go_back()
+    person.reads("Run again as")
+    expect(person.main.get_by_role("button", name="Correct and send")).to_be_hidden()
+    assert "was run again already as" in shop.cyme("retry", uuid).err
+
+
+def test_run_a_group_of_failures_again_with_or_without_kept_messages(shop, recording, person):
+    order = new_order()
+    shop.fail_mail(order, "unknown")
+    shop.fail_mail(order, "unknown", token="hunter2-x")
+    shop.mend(order)
+    person.go("Failures")
+    person.type(person.main.get_by_label("Search failures"), order)
+    expect(person.page).to_have_url(re.compile(f"q={order}"))
+    group = person.main.get_by_role("listitem").filter(has_text="2 × UnknownAddress")  # noqa: RUF001
+    person.press("Run again", group)
+    asking = person.page.get_by_role("dialog")
+    if shop.kind == "plain":  # the token of the other one is masked
+        person.reads("Run 1 of 2 tasks again?", asking)
+        person.reads("no chain goes on", asking)
+        person.press("Send 1 anew", asking)
+    else:
+        person.press("Run 2 again", asking)
+    sent = "1 task" if shop.kind == "plain" else "2 tasks"
+    expect(asking).to_contain_text(f"{sent} sent again.", timeout=WORKER_MS)
+    person.page.keyboard.press("Escape")
+    left = {"plain": 1}.get(shop.kind, 0)
+    failures = f"/cluster/failures/?q={order}"
+    eventually(
+        lambda: sum(it["count"] for it in shop.branch.get(failures)["groups"]) == left, STEP_S
+    )
 
 
 def test_see_the_success_of_a_run_by_hand(shop, person):

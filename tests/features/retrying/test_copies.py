@@ -154,11 +154,11 @@ def test_a_task_that_fails_while_the_last_worker_finishes_leaves_no_copy(shared,
 
 def test_a_deletion_and_a_retry_take_turns(shared):
     retries = shared.operator.task_retries
-    refused = pytest.raises(Conflict, match="The deletion of an app is reading")
-    with shared.service.task_retries.turn(BROKER), refused:
-        retries.retry_all(TaskFilter(), rate=50.0, dry_run=False)
+    refused = pytest.raises(Conflict, match="another request reads")
+    with shared.service.task_retries.turns.taken(BROKER), refused:
+        retries.retry_all(TaskFilter(), rate=50.0, dry_run=False, timeout_s=0.1)
     keep(shared, **OWN)
-    with shared.service.task_retries.turn(BROKER):
+    with shared.service.task_retries.turns.taken(BROKER):
         assert "may be left" in delete(shared)
         assert left(shared) == ["a"]
     eventually(lambda: left(shared) == [])

@@ -44,8 +44,9 @@ def facts(house, reports, workers):
 def test_a_cancelled_task_or_group_is_not_selected(facts, reports):
     groups = {"a": None, "cancelled": None, "member": "cancelled"}
     reports.matching.return_value = [TaskSighting(uuid=it, group=groups[it]) for it in groups]
-    assert facts.select(EVERY) == Selection({"a"}, cancelled=2, note="")
-    assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection(set(), cancelled=0, note="")
+    selection = facts.select(EVERY)
+    assert (list(selection.tasks), selection.cancelled, selection.note) == (["a"], 2, "")
+    assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection({}, 0, set(), "")
 
 
 @pytest.mark.parametrize(

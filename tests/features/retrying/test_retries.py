@@ -7,8 +7,7 @@ import pytest
 
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, Forbidden
 from cyme.features.retrying import use_cases
-from cyme.features.retrying.rules import RetryState
-from cyme.features.retrying.run import RetryRun
+from cyme.features.retrying.rules import RerunOptions, RetryState
 from cyme.models.access import Caller, Role
 from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import TaskFilter
@@ -124,27 +123,24 @@ def test_the_reading_of_a_message_ends_when_it_is_found(retries, kept):
     assert details.call_count == 1
 
 
-def test_a_task_that_the_broker_may_have_received_is_not_sent_again(house, kept, monkeypatch):
-    def unconfirmed(task):
+def test_a_task_that_the_broker_may_have_received_is_not_sent_again(retries, kept, monkeypatch):
+    def send_once_without_an_answer(task):
         kept.send = send
         kept.unsure = frozenset({task.id})
         raise BrokerUnavailable("It went away.")
 
-    def note_sending(uuid, _failed_at, _is_sent):
-        if uuid == "b" and not kept.unsure:
-            kept.send = unconfirmed
+    def send_first(task):
+        send(task)
+        kept.send = send_once_without_an_answer
 
     monkeypatch.setattr("cyme.features.retrying.run.AWAY_RETRY_S", 0.0)
     send = kept.send
-    run = RetryRun(
-        tasks=house.tasks,
-        broker=BROKER,
-        clock=house.clock,
-        selected={"a", "b"},
-        message_matches=lambda *_: True,
-        has_succeeded=lambda _uuid: False,
-        rate=1e6,
-        on_sent=note_sending,
-    )
-    run.run()
-    assert (kept.resent, run.unsure) == (["a"], {"b"})
+    kept.send = send_first
+    kept.is_atomic = False
+    retry = retries.retry_chosen(BROKER, ["a", "b"], list, rate=20.0)
+    assert (kept.resent, retry.unsure) == (["a"], 1)
+    kept.unsure = frozenset()
+    (later,) = retries.ask_leaders(TaskFilter(), uuid="b", rate=50.0)
+    assert (kept.resent, later.unsure) == (["a"], 1)
+    retries.ask_leaders(TaskFilter(), uuid="b", rate=50.0, options=RerunOptions(force=True))
+    assert kept.resent == ["a", "b"]

@@ -9,8 +9,8 @@ from gevent.event import Event
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.errors import BrokerUnavailable, Conflict, Unavailable
 from cyme.features.retrying import run
-from cyme.features.retrying.rules import to_forget
-from cyme.features.retrying.run import RetryRun
+from cyme.features.retrying.rules import TaskRetry, to_forget
+from cyme.features.retrying.run import RetryRun, Unreported
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.access import Caller, Role
 from cyme.models.records import Broker
@@ -54,16 +54,17 @@ def endless(house, monkeypatch):
     gevent.idle()
 
 
-def run_of(house, *uuids, **more):
-    usual = {"on_sent": lambda *_: None, "has_succeeded": lambda _: False, "rate": 1e6}
-    return RetryRun(
-        tasks=house.tasks,
-        broker=BROKER,
-        clock=house.clock,
-        selected=set(uuids),
-        message_matches=lambda *_: True,
-        **usual | more,
-    )
+def run_of(house, *uuids, among=None):
+    parts = house.service.task_retries._parts
+    unreported = among and Unreported(among, matches=lambda *_: True)
+    retry = RetryRun(parts, BROKER, Caller(Role.OPERATOR, "ann"), rate=20.0, unreported=unreported)
+    retry.select(uuids)
+    return retry
+
+
+def after_each_sending(kept, action):
+    send = kept.send
+    kept.send = lambda task: (send(task), action())
 
 
 def test_whole_arguments_are_shown_without_their_secrets(house, kept):
@@ -89,10 +90,9 @@ def test_a_task_of_a_cancelled_group_keeps_its_message(house, kept):
 
 
 def test_a_task_that_continues_its_workflow_is_not_also_retried(house, kept, monkeypatch):
-    monkeypatch.setattr(
-        house.service.workflows, "continue_if_awaited", lambda *_, **__: "continued"
-    )
-    assert (house.operator.retries_by_id.retry("a"), kept.resent) == (["continued"], [])
+    continued = TaskRetry(id="r", branch="b1", broker="", by="", dry_run=False, rate=1, began_at=0)
+    monkeypatch.setattr(house.service.workflows, "continue_if_awaited", lambda *_, **__: continued)
+    assert (house.operator.retries_by_id.retry("a"), kept.resent) == ([continued], [])
 
 
 def test_a_queue_of_another_broker_does_not_make_a_message_ours(house, kept):
@@ -139,33 +139,44 @@ def test_a_task_is_sent_once_to_each_queue_where_it_failed(house, kept):
 
 
 def test_a_retry_of_one_task_stops_at_its_message(house, kept):
-    run_of(house, "a", has_succeeded=lambda _: True).run()
+    house.listeners.deliver(BROKER, TaskEvent(TaskEventKind.SUCCEEDED, "b", "w1@b1", WALL_S))
+    run_of(house, "a").run()
     assert [each.id for each in kept.kept] == ["b"]
 
 
 def test_a_retry_by_filter_leaves_a_task_that_has_succeeded_since_it_was_selected(house, kept):
-    retry = run_of(house, "a", "b", unreported=lambda _: {}, has_succeeded=lambda uuid: uuid == "a")
+    retry = run_of(house, "a", "b", among=lambda _: {})
+    house.listeners.deliver(BROKER, TaskEvent(TaskEventKind.SUCCEEDED, "a", "w2@b1", WALL_S + 1))
     retry.run()
     assert (kept.resent, retry.succeeded) == (["b"], {"a"})
 
 
 def test_a_task_that_events_have_selected_is_not_in_doubt(house):
-    retry = run_of(house, "a", unreported=lambda tasks: {each.id: False for each in tasks})
+    retry = run_of(house, "a", among=lambda tasks: {each.id: False for each in tasks})
     retry.run()
     assert retry.in_doubt == {"b"}
 
 
 def test_a_long_retry_settles_its_messages_before_rabbitmq_closes_the_channel(house, kept):
     kept.settle = create_autospec(kept.settle)
-    run_of(house, "a", "b", on_sent=lambda *_: house.clock.advance(run.PASS_S_MAX)).run()
+    after_each_sending(kept, lambda: house.clock.advance(run.PASS_S_MAX))
+    run_of(house, "a", "b").run()
     assert (kept.resent, kept.settle.call_count) == (["a", "b"], 2)
 
 
 def test_a_retry_gives_up_on_a_broker_that_stays_away(house, kept, monkeypatch):
     monkeypatch.setattr(run, "AWAY_RETRY_S", 0.0)
-    kept.fails_at = 1
+    send = kept.send
+
+    def send_until_the_outage(task):
+        if kept.resent:
+            house.clock.advance(run.AWAY_S_MAX + 1)
+            raise BrokerUnavailable("It is away.")
+        send(task)
+
+    kept.send = send_until_the_outage
     with pytest.raises(BrokerUnavailable):
-        run_of(house, "a", "b", on_sent=lambda *_: house.clock.advance(run.AWAY_S_MAX + 1)).run()
+        run_of(house, "a", "b").run()
     assert [each.id for each in kept.kept] == ["b"]
 
 

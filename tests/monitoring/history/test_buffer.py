@@ -40,7 +40,7 @@ def test_a_branch_without_a_history_buffers_and_loses_nothing(monkeypatch):
     history = TaskHistory(None, clock=FakeClock(), sighting=SeenTask.sighting)
     history.note_attempt(Attempt(uuid="u1", state="FAILURE"))
     history.note_run(RUN)
-    assert (history.unwritten_attempts("u1"), history.drops.since(0)) == ([], [])
+    assert (history.unwritten_attempts({"u1"}), history.drops.since(0)) == ([], [])
     assert HistoryQueries(history).without_news({"u1": WALL_S}, timeout_s=5) == []
 
 
@@ -53,7 +53,7 @@ def test_a_run_beyond_the_bound_is_recorded_as_dropped(recorder, monkeypatch):
 def test_a_task_has_only_its_own_unwritten_attempts(recorder):
     recorder.hear("failed", "u1")
     recorder.hear("failed", "u2")
-    assert [each.uuid for each in recorder.history.unwritten_attempts("u1")] == ["u1"]
+    assert [each.uuid for each in recorder.history.unwritten_attempts({"u1"})] == ["u1"]
 
 
 def test_a_task_that_is_handed_over_during_a_write_gets_no_row(recorder, monkeypatch):

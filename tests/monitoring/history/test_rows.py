@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from cyme.monitoring.attempts.attempt import Attempt, operators_note
+from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import (
     attempts,
     bounds,
@@ -23,6 +23,7 @@ from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.vitals import QueueVitals
 from cyme.runtime import sqlite_library
 from tests.monitoring.history.tasks import NOW, as_version_4, task, writer
+from tests.rules.monitoring.notes import operators_note
 
 UUID = task(1).uuid
 
@@ -91,7 +92,7 @@ def test_only_an_operators_retry_copies_the_attempt_of_a_row(history):
 
 def test_an_operators_retry_copies_no_row_whose_attempts_are_stored(history):
     history.write([task(1, state="FAILURE")], NOW)
-    note = operators_note(UUID, NOW + 1, by="ann", at=NOW + 9)
+    note = operators_note(UUID, NOW + 1, next_uuid="new", request="ab12", is_unconfirmed=True)
     earlier = Attempt(uuid=UUID, state="FAILURE", started_at=NOW - 5, worker="w1@b1")
     record(history, earlier)
     assert record(history, note) == [earlier, note]

@@ -141,6 +141,15 @@ def test_a_lost_task_that_succeeds_in_one_batch_of_events_is_lost_no_longer():
     assert not broker.mail.casualties
 
 
+def test_a_lost_task_that_an_operator_has_sent_anew_is_no_casualty():
+    broker = Broker()
+    task = broker.ledger.recents.find(ended(broker, "lost"))
+    broker.ledger.outcomes.note_sent_anew(SeenTask(task.uuid, task.kind, name="other"))
+    assert broker.mail.casualties
+    broker.ledger.outcomes.note_sent_anew(task)
+    assert not broker.mail.casualties
+
+
 def test_a_mass_loss_says_that_its_count_is_cut():
     broker = Broker()
     for _ in range(CASUALTIES_MAX + 1):

@@ -11,6 +11,7 @@ from cyme.models.inspection import RedisInfo
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 from tests.rules.diagnosis.builders import (
@@ -114,6 +115,14 @@ def test_a_pool_that_pauses_between_tasks_is_found_from_the_time_in_its_slots():
         shop.run(9)
     assert "its pool is idle between them" in shop.looks[-1].summary
     assert Cause.SLOTS_UNUSED not in ",".join(Shop().flow("mail", 3, 1).run(120).story())
+
+
+@pytest.mark.parametrize(("back_s", "is_found"), [(4.0, False), (40.0, True)])
+def test_a_worker_has_time_to_connect_again_after_an_outage(back_s, is_found):
+    known = facts(worker(answers=False, took_s=60.0), queue={"depth_before": 5})
+    outage = Span(NOW - back_s - 7.0, NOW - back_s, Reason.NOT_RECORDED)
+    found = diagnose(replace(known, dropped=(outage,))).findings
+    assert (Cause.INSTANCE_NOT_RUNNING in [each.cause for each in found]) is is_found
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,13 @@ import pytest
 
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.attempts.attempt import Attempt, operators_note
+from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
+from tests.rules.monitoring.notes import operators_note
 from tests.rules.releases.samples import deploy
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import FAILED, RECEIVED, SUCCEEDED
-from cyme.monitoring.attempts.attempt import Attempt, Cause, operators_note
+from cyme.monitoring.attempts.attempt import Attempt, Cause
 from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.listing.filters import TaskFilter
@@ -19,6 +19,7 @@ from cyme.monitoring.successes import Successes
 from cyme.monitoring.task_counts import TaskCounts
 from cyme.monitoring.vitals import TaskSighting, fields_of
 from cyme.monitoring.worker_clocks import WorkerClocks
+from tests.rules.monitoring.notes import operators_note
 from tests.rules.monitoring.test_successes import life
 
 

@@ -19,7 +19,7 @@ def post(request, open_post):
 
 @pytest.mark.feature("retrying")
 def test_failures_run_again_by_cause_by_group_and_without_events(post, monkeypatch):
-    monkeypatch.setattr("cyme.cli.commands.tasks.PROGRESS_S", 0.0)
+    monkeypatch.setattr("cyme.cli.reruns.PROGRESS_S", 0.0)
 
     def weigh(label):
         return post.app.signature("post.weigh", (label,))

@@ -15,7 +15,7 @@ import { ListPeriod } from "../widgets/hours.js";
 import { styled } from "../widgets/styles.js";
 import { loaded, poll, waiting } from "../widgets/waiting.js";
 import { followWorkers } from "../workers/follow.js";
-import { arePlain, attachHint } from "../workers/plain.js";
+import { arePlain, attachHint, mayRunAgain } from "../workers/plain.js";
 
 const LOOK_MS = 5_000;
 /** The title of each state's groups. */
@@ -114,7 +114,7 @@ class FailureList {
         empty({ icon: "failures", title: `No open failures in the ${period.words}` }),
       Object.entries(TITLES).map(([state, title]) => this.#panel(title, ofState(state))),
       this.#panel("Handled", handled),
-      plain.includes(true) && attachHint("Cyme keeps failed tasks and can run them again."),
+      plain.includes(true) && attachHint("Cyme keeps failed tasks, and their chains go on after a retry."),
     ]);
   }
 
@@ -131,14 +131,13 @@ class FailureList {
     const { state, id: failure } = group;
     const guard = guarded(context.session);
     const tasks = context.href("tasks", { ...this.filters, state, failure, ...period.address });
-    const mayRetry = state === "FAILURE" && !arePlain(context.live, group.apps[0]);
-    const again = group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`;
+    const mayRetry = state === "FAILURE" && mayRunAgain(context.live, group.apps[0]);
     const cured = state === "FAILURE" && this.groups.find((each) => each.id === failure && each.state === "CURED");
     return failureRow(context, group, {
       note: cured && `${count(cured.count)} more done at a retry`,
       actions: [
         link("List tasks", tasks, { class: "button small" }),
-        mayRetry && button(again, { small: true, icon: "restart", run: () => this.#retry(failure), ...guard }),
+        mayRetry && button("Run again", { small: true, icon: "restart", run: () => this.#retry(failure), ...guard }),
         state !== "CURED" &&
           button(group.is_handled ? "Reopen" : "Mark as handled", {
             small: true,

@@ -15,6 +15,7 @@ import { waiting } from "../widgets/waiting.js";
 
 export const IN_CHORD =
   "A chord's callback does not run after a retry. Continue on the screen of its workflow runs it too.";
+export const NO_CHAIN = "A task that is sent anew has a new id, and no chain goes on after it.";
 
 const nameOf = (/** @type {TaskRow} */ task) => task.url || task.name || task.uuid || task.instance;
 
@@ -62,8 +63,18 @@ export async function sendTask(
   }).done;
 }
 
+/** Says that another request has run a failure again. */
+export function toastEarlier(/** @type {string} */ name, /** @type {Schema.RerunReply} */ { by }) {
+  toast(`${name} was run again already`, { kind: "info", detail: `${by} has done that. Nothing was sent now.` });
+}
+
 export async function retryTask(/** @type {Context} */ { api }, /** @type {TaskRow} */ task) {
   const { retries = [] } = await api.post(api.path("cluster", "tasks", task.uuid, "retry"));
+  const earlier = retries.find((each) => each.rerun && !each.sent);
+  if (earlier) {
+    toastEarlier(nameOf(task), earlier.rerun);
+    return true;
+  }
   const isInChord = retries.some((each) => each.in_chord);
   toast(`${nameOf(task)} runs again`, isInChord ? { kind: "warn", detail: IN_CHORD } : {});
   return true;

@@ -35,7 +35,7 @@ export function attemptList() {
 
 export function earlierFailures(/** @type {Schema.TaskDetailsReply} */ task) {
   const attempts = task?.attempts ?? [];
-  const failures = attempts.filter((each) => each.next_cause && FAILED.has(each.state)).length;
+  const failures = attempts.filter((each) => each.next_cause && !each.next_uuid && FAILED.has(each.state)).length;
   const hasGap = attempts.at(-1)?.number > attempts.length;
   return failures ? `after ${hasGap ? "at least " : ""}${plural(failures, "failed attempt")}` : "";
 }
@@ -94,6 +94,8 @@ function factsOf(/** @type {Schema.TaskDetailsReply} */ task, /** @type {Schema.
   return facts.filter(Boolean).map((fact) => h("span", {}, fact));
 }
 
-function causeOf(/** @type {Schema.AttemptReply} */ { next_cause: cause, next_by: by, next_at: at }) {
-  return cause === "operator" ? ["Retried by the operator ", h("strong", {}, by), ", ", time(at), "."] : CAUSES[cause];
+function causeOf(/** @type {Schema.AttemptReply} */ { next_cause: cause, next_by: by, next_at: at, next_uuid: uuid }) {
+  if (cause !== "operator") return CAUSES[cause];
+  const done = uuid ? ["Sent as ", link(uuid, href("tasks", "-", uuid), { class: "mono" })] : "Retried";
+  return [done, " by the operator ", h("strong", {}, by), ", ", time(at), "."];
 }

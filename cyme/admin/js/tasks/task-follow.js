@@ -228,6 +228,7 @@ export class TaskFollow {
     const child = (/** @type {Schema.ChildReply} */ { uuid, name, state }) =>
       h("li", {}, this.#task(uuid, name), " ", taskBadge(state));
     const rows = [
+      seen?.successor && ["Run again as", this.#task(seen.successor, seen.successor)],
       seen?.parent && ["Parent task", this.#task(seen.parent)],
       seen?.workflow?.total > 1 && ["Workflow", this.#workflow(seen)],
       seen?.children?.length > 0 && ["Child tasks", h("ul", { class: "plain-list" }, seen.children.map(child))],

@@ -6,7 +6,7 @@ import { check, field, openDialog } from "../widgets/dialog.js";
 import { h, write } from "../dom.js";
 import { count, duration, plural } from "../format.js";
 import { button, meter } from "../parts.js";
-import { IN_CHORD } from "./task-actions.js";
+import { IN_CHORD, NO_CHAIN } from "./task-actions.js";
 import { takenTasks } from "./taken-tasks.js";
 import { toast } from "../toast.js";
 
@@ -17,14 +17,16 @@ const RATE = 100;
 const RATE_MAX = 10_000;
 
 /** @typedef {Partial<Record<keyof Schema.RetryParameters, any>>} Filters */
+/** @typedef {ReturnType<typeof sumOf>} Sums */
 
 export async function retryMany(/** @type {Context} */ { api }, /** @type {Filters} */ filters, period = "") {
   const path = api.path("cluster", "tasks", "retry");
-  const trial = await api.post(path, { query: { ...filters, dry_run: true } });
+  const trial = await api.post(path, { query: { ...filters, anew: true, dry_run: true } });
   const found = await counted(api, path, trial);
   // Tasks that fail while the dialog is open are not in its number, so they are not sent.
   const until = filters.until ?? trial[0]?.began_at;
-  if (!found.kept) {
+  const { kept, recorded } = found;
+  if (!kept && !recorded) {
     toast("No failed task can be run again", { kind: "info", detail: `${notes(found)} ${found.reason}`.trim() });
     return false;
   }
@@ -37,28 +39,52 @@ export async function retryMany(/** @type {Context} */ { api }, /** @type {Filte
   });
   const lasting = h("p", { class: "quiet-note", role: "status" });
   const estimate = () =>
-    write(lasting, rate.value() > 0 ? `Sending takes about ${duration(found.kept / rate.value())}.` : "");
+    write(lasting, rate.value() > 0 ? `Sending takes about ${duration((kept + recorded) / rate.value())}.` : "");
   rate.input.addEventListener("input", estimate);
   estimate();
-  const start = () => {
+  const start = (/** @type {boolean} */ anew) => () => {
     check({
       rate: !(rate.value() > 0 && rate.value() <= RATE_MAX) && `Enter a number over 0, up to ${count(RATE_MAX)}.`,
     });
-    return api.post(path, { query: { ...filters, until, rate: rate.value() } });
+    return api.post(path, { query: { ...filters, until, anew, rate: rate.value() } });
   };
-  const words = `${selection(filters, period)} Each task is sent again with its original arguments. ${notes(found)}`;
+  const part = (words, tasks, total) => total > 0 && [h("p", {}, words), takenTasks(tasks, total)];
+  /** @type {Schema.TaskRetryReply[]} */
   const begun = await openDialog({
-    title: `Run ${plural(found.kept, "task")} again?`,
+    title: titleOf(found),
     size: "small",
-    body: h("div", { class: "form" }, h("p", {}, words), takenTasks(found.tasks, found.kept), rate.node, lasting),
+    body: h(
+      "div",
+      { class: "form" },
+      h("p", {}, `${selection(filters, period)} ${notes(found)}`),
+      part("Each task is sent again with its original arguments.", found.keptTasks, kept),
+      part(anewWords(recorded), found.recordedTasks, recorded),
+      rate.node,
+      lasting,
+    ),
     actions: [
       { label: "Cancel" },
-      { label: `Run ${count(found.kept)} again`, kind: "primary", run: start, fields: { rate } },
-    ],
+      recorded > 0 && { label: anewLabel(found), run: start(true), fields: { rate } },
+      kept > 0 && { label: `Run ${count(kept)} again`, kind: "primary", run: start(false), fields: { rate } },
+    ].filter(Boolean),
   }).done;
   if (!begun) return false;
-  await followRetries(api, path, begun, { filters, total: found.kept });
+  await followRetries(api, path, begun, { filters, total: kept + (begun[0].anew ? recorded : 0) });
   return true;
+}
+
+function titleOf(/** @type {Sums} */ { matched, kept, recorded }) {
+  const all = plural(matched, "task");
+  return `Run ${kept + recorded < matched ? `${count(kept + recorded)} of ${all}` : all} again?`;
+}
+
+function anewWords(/** @type {number} */ recorded) {
+  const tasks = plural(recorded, "task has", "tasks have");
+  return `${tasks} no kept message, and can be sent anew with these recorded arguments. ${NO_CHAIN}`;
+}
+
+function anewLabel(/** @type {Sums} */ { kept, recorded }) {
+  return kept ? `Run all ${count(kept + recorded)}` : `Send ${count(recorded)} anew`;
 }
 
 /** Returns a sentence that names the filters which choose the tasks. */
@@ -104,12 +130,19 @@ function sumOf(/** @type {Schema.TaskRetryReply[]} */ retries) {
   const sum = (/** @type {NumberField<Schema.TaskRetryReply>} */ member) =>
     retries.reduce((all, each) => all + (each[member] ?? 0), 0);
   return {
-    tasks: retries.flatMap((each) => each.tasks),
+    // A reply lists the tasks without a kept message first.
+    recordedTasks: retries.flatMap((each) => each.tasks.slice(0, each.recorded)),
+    keptTasks: retries.flatMap((each) => each.tasks.slice(each.recorded)),
+    matched: sum("matched"),
+    recorded: sum("recorded"),
+    refused: sum("refused"),
+    unsure: sum("unsure"),
+    expected: sum("expected"),
     kept: sum("kept"),
     sent: sum("sent"),
     succeeded: sum("succeeded"),
     cancelled: sum("cancelled"),
-    notKept: sum("not_kept"),
+    notKept: Math.max(0, sum("not_kept") - sum("recorded")),
     inChord: sum("in_chord"),
     reason: retries
       .map((each) => each.reason)
@@ -118,11 +151,14 @@ function sumOf(/** @type {Schema.TaskRetryReply[]} */ retries) {
   };
 }
 
-function notes(/** @type {ReturnType<typeof sumOf>} */ { succeeded, cancelled, notKept, inChord }) {
+function notes(/** @type {Sums} */ { succeeded, cancelled, notKept, inChord, expected, refused, unsure }) {
   return [
+    expected && `${plural(expected, "task")} failed with an expected error, and will not run again.`,
+    refused && `${plural(refused, "task was", "tasks were")} refused.`,
+    unsure && `${plural(unsure, "task")} may have been sent before a request was cut off, and will not be sent.`,
     succeeded && `${plural(succeeded, "task")} succeeded since, and will not run again.`,
     cancelled && `${plural(cancelled, "task was", "tasks were")} cancelled, and will not run again.`,
-    notKept && `The message of ${plural(notKept, "task")} was not kept.`,
+    notKept && `${plural(notKept, "task")} cannot run again: no message was kept, and no whole call is recorded.`,
     inChord && `${plural(inChord, "task is", "tasks are")} in a chord. ${IN_CHORD}`,
   ]
     .filter(Boolean)

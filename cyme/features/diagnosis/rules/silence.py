@@ -130,15 +130,21 @@ def _is_gap_elsewhere(facts: Facts) -> bool:
 
 
 def rests_on_gap(facts: Facts, statement: Statement) -> bool:
-    if isinstance(statement, Finding):
-        return statement.cause in _FEIGNED and _may_lack_events(facts)
-    return isinstance(statement, RuledOut) and _may_lack_events(facts)
+    if not isinstance(statement, Finding):
+        return isinstance(statement, RuledOut) and _may_lack_events(facts)
+    if statement.cause is Cause.INSTANCE_NOT_RUNNING and not statement.is_certain:
+        return _is_just_back(facts)  # a worker connects again some seconds after the branch
+    return statement.cause in _FEIGNED and _may_lack_events(facts)
 
 
 def _may_lack_events(facts: Facts) -> bool:
+    is_missing = _is_blind(facts) or facts.has_overdue_events or facts.outage is not None
+    return is_missing or _is_just_back(facts)
+
+
+def _is_just_back(facts: Facts) -> bool:
     outages = (each for each in facts.dropped if each.reason == Reason.NOT_RECORDED)
-    is_just_back = any(facts.age(each.until) < STANDSTILL_S for each in outages)
-    return _is_blind(facts) or facts.has_overdue_events or facts.outage is not None or is_just_back
+    return any(facts.age(each.until) < STANDSTILL_S for each in outages)
 
 
 # --- events and copies that do not arrive --------------------------------------------------------

@@ -41,12 +41,14 @@ export function mount(root, /** @type {Context} */ context) {
   const correct = async () => {
     /** @type {Schema.CorrectionReply} */
     const sent = await correctTask(context, task());
-    if (sent) go(href("tasks", sent.app, sent.uuid));
+    if (sent?.uuid === uuid) begin();
+    else if (sent) go(href("tasks", sent.app, sent.uuid));
   };
+  const isOpen = (state) => FAILED.has(state) && !follow.sighting?.successor;
   let followsWorkers = false;
   const actions = [
-    { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => FAILED.has(state) && !follow.isPlain },
-    { label: "Correct and send", icon: "edit", run: correct, fits: (state) => FAILED.has(state) && hasArguments() },
+    { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => isOpen(state) && !follow.isPlain },
+    { label: "Correct and send", icon: "edit", run: correct, fits: (state) => isOpen(state) && hasArguments() },
     {
       label: "Show stack",
       icon: "search",

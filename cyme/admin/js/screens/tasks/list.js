@@ -21,7 +21,7 @@ import { queueUrl } from "../../tasks/url-form.js";
 import { styled } from "../../widgets/styles.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { followWorkers } from "../../workers/follow.js";
-import { arePlain } from "../../workers/plain.js";
+import { mayRunAgain } from "../../workers/plain.js";
 import { chosenFailure } from "./chosen-failure.js";
 import { filledQueues, inQueuesNotice, unsearchedQueues } from "./in-queues.js";
 import { taskNames } from "./names.js";
@@ -236,7 +236,7 @@ class TaskList {
     const { live } = this.context;
     const { q, state, app, hide } = this.filters;
     const mayHaveFailed = ["", "FAILURE"].includes(state.toUpperCase());
-    this.retry.hidden = !mayHaveFailed || Boolean(hide) || arePlain(live, app);
+    this.retry.hidden = !mayHaveFailed || Boolean(hide) || !mayRunAgain(live, app);
     this.cancel.hidden = !q || Boolean(hide) || isFinal(state) || state === "SCHEDULED";
     this.urlButton.hidden = !live.supervises(app);
   }

@@ -11,6 +11,7 @@ import { confirm } from "../../widgets/dialog.js";
 import { poll, waiting } from "../../widgets/waiting.js";
 import { styled } from "../../widgets/styles.js";
 import { followWorkers } from "../../workers/follow.js";
+import { toastEarlier } from "../../tasks/task-actions.js";
 import { arePlain, attachHint, WHOLE_WORKFLOWS } from "../../workers/plain.js";
 
 const LOOK_MS = 1_000;
@@ -96,7 +97,9 @@ export async function mount(root, /** @type {Context} */ context) {
 }
 
 export async function continued(/** @type {Api} */ api, /** @type {"/cluster/workflows/{}/continue/"} */ path) {
-  const { tasks, following, chords, left_out: leftOut } = await api.post(path, { query: { dry_run: true } });
+  const forecast = await api.post(path, { query: { dry_run: true } });
+  if (isRepeated(forecast.retry)) return true;
+  const { tasks, following, chords, left_out: leftOut } = forecast;
   const sentences = [
     tasks > 0 && `${plural(tasks, "failed task runs", "failed tasks run")} again, with the same arguments.`,
     following > 0 && `${plural(following, "task follows", "tasks follow")} after that.`,
@@ -105,9 +108,17 @@ export async function continued(/** @type {Api} */ api, /** @type {"/cluster/wor
   ];
   if (!(await confirm({ title: "Continue the workflow?", body: sentences.filter(Boolean).join(" ") }))) return false;
   const { retry } = await api.post(path);
-  const unsent = retry.ended_at ? retry.matched - retry.sent : 0;
+  if (isRepeated(retry)) return true;
+  const unsent = retry.ended_at ? Math.max(retry.matched - retry.sent, retry.unsure) : 0;
   if (unsent) toast(`${plural(unsent, "task")} could not be sent`, { kind: "warn", detail: retry.reason });
   else toast("The workflow continues");
+  return true;
+}
+
+/** Says so if another request has continued the workflow. */
+function isRepeated(/** @type {Schema.TaskRetryReply} */ { rerun, sent }) {
+  if (!rerun || sent) return false;
+  toastEarlier("The failed part", rerun);
   return true;
 }
 
