@@ -10,8 +10,6 @@ import msgspec
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
-from cyme.features.alerts.formats import PAGERDUTY, format_of
-from cyme.features.alerts.pagerduty import routing_key_in
 from cyme.features.alerts.rules.targets import URL_CHARS_MAX
 from cyme.models.access import Role
 from cyme.text.urls import check_target
@@ -20,16 +18,20 @@ _ALL = "/cluster/alert-targets"
 
 
 class AlertTargetParameters(msgspec.Struct, kw_only=True):
-    """The URL of a target, and the form of the body. ``auto`` recognizes chats by their URLs."""
+    """The URL of a target, and the form of the body. ``auto`` recognizes chats by their URLs.
+
+    Without ``format``, a target keeps its format, and a new one has ``auto``.
+    """
 
     url: Annotated[str, msgspec.Meta(max_length=URL_CHARS_MAX, description="an http or https URL")]
-    format: Literal["auto", "json", "text", "teams", "discord", "pagerduty"] = "auto"
+    format: Literal["auto", "json", "text", "teams", "discord", "pagerduty"] | None = None
 
 
 class AlertTargetReply(msgspec.Struct, frozen=True, kw_only=True):
     """A target without the secret part of its URL, and the deliveries of the branch that answers.
 
-    ``is_fixed`` is true for a target of ``--alert-url``.
+    ``is_fixed`` is true for a target of ``--alert-url``, and ``is_auto`` if the URL decides its
+    ``format``.
     """
 
     name: str
@@ -39,6 +41,7 @@ class AlertTargetReply(msgspec.Struct, frozen=True, kw_only=True):
     delivered: int
     waiting: int
     error: str
+    is_auto: bool
 
 
 class AlertTestReply(Figures, frozen=True, kw_only=True):
@@ -70,13 +73,8 @@ class AlertTargetsResource(Resource):
             url = check_target(req.given["url"].strip())
         except ValueError as exc:
             raise InvalidRequest.of("url", f"cannot be used: {exc}") from None
-        is_pagerduty = format_of(url, req.given["format"]) == PAGERDUTY
-        if is_pagerduty and not routing_key_in(url):
-            raise InvalidRequest.of(
-                "url", "needs PagerDuty's integration key: add ?routing_key=KEY to it"
-            )
         target, is_new = self._service.alerting.put(
-            name, url, req.given["format"], caller=req.caller
+            name, url, req.given.get("format"), caller=req.caller
         )
         if is_new:
             created(req.resp, path_of("cluster", "alert-targets", name))

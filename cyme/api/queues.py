@@ -12,10 +12,11 @@ import msgspec
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Ok, Reply, ok_with, reply
+from cyme.api.replies import Ok, Reply, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.vitals import QueueVitalsReply
 from cyme.errors import InvalidRequest
+from cyme.features.watching.pauses import Switched
 from cyme.greenlets.cooperation import cooperatively
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
@@ -153,10 +154,13 @@ class ConsumersCancelled(Ok, frozen=True):
 
     ``warning`` names instances that now consume from their application's queues.
     ``ended_policies`` has the groups whose scaling policies were deleted with a queue.
+    ``is_partial`` is true if a pause or a resume has missed workers, or if a deleted queue will
+    come back. ``note`` explains that.
     """
 
     warning: str | msgspec.UnsetType = msgspec.UNSET
     ended_policies: Sequence[str] | msgspec.UnsetType = msgspec.UNSET
+    is_partial: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 def queue_reply(kind: type[Reply], queue: Queue | Declaration) -> Reply:
@@ -284,19 +288,17 @@ class QueuesResource(Resource):
         return Purged(done.purged, _unless_zero(done.left))
 
     @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
-    def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
+    def pause_queue(self, req: ApiRequest, app: str, name: str) -> ConsumersCancelled:
         """Pause a queue. ``note`` names the workers that only a running watch keeps from it."""
         app = QueueApps(self._service, req).of_workers(app, name)
-        note = self._service.queue_pauses.pause(app, name, **req.call)
-        return ok_with(None, note)
+        return _switched(self._service.queue_pauses.pause(app, name, **req.call))
 
     @operation("Resume a paused queue", "POST /{app}/queues/{name}/resume")
-    def resume_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
+    def resume_queue(self, req: ApiRequest, app: str, name: str) -> ConsumersCancelled:
         own = stored_pauses(self._service.parts.records, app).get(name)
         if own is None or not own.is_paused:
             app = QueueApps(self._service, req).of_workers(app, name)
-        note = self._service.queue_pauses.resume(app, name, **req.call)
-        return ok_with(None, note)
+        return _switched(self._service.queue_pauses.resume(app, name, **req.call))
 
     def _contents(
         self, req: ApiRequest, app: str, name: str, *, may_take: bool
@@ -334,11 +336,16 @@ class QueuesResource(Resource):
         return queue_reply(QueueReply, written.record)
 
     def _delete(self, req: ApiRequest, app: str, name: str) -> ConsumersCancelled:
-        delete = partial(self._service.queues.delete, app, name, force=req.given["force"])
+        pauses = self._service.queue_pauses
+        delete = partial(pauses.delete, app, name, force=req.given["force"])
+        check = partial(pauses.check_deletion, app, name)
         find = partial(self._service.queues.get, app, name)
-        done = self._write(req, delete, app, "queues", name, find=find)
+        done = self._write(req, delete, app, "queues", name, find=find, check=check)
         return ConsumersCancelled(
-            warning=done.warning or msgspec.UNSET, ended_policies=done.groups or msgspec.UNSET
+            note=done.note or msgspec.UNSET,
+            is_partial=done.is_partial or msgspec.UNSET,
+            warning=done.warning or msgspec.UNSET,
+            ended_policies=done.groups or msgspec.UNSET,
         )
 
 
@@ -350,6 +357,12 @@ def declaration(given: Mapping[str, Any]) -> dict[str, Any]:
         return {**given, "options": msgspec.json.encode(given["options"]).decode()}
     except (ValueError, OverflowError, RecursionError) as exc:
         raise InvalidRequest.of("options", "has a value that is not valid in JSON") from exc
+
+
+def _switched(done: Switched) -> ConsumersCancelled:
+    return ConsumersCancelled(
+        note=done.note or msgspec.UNSET, is_partial=done.is_partial or msgspec.UNSET
+    )
 
 
 def _unless_zero(count: int | None) -> int | msgspec.UnsetType | None:

@@ -122,7 +122,7 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
         session.client.instances.stop(name, stop_timeout=stop_timeout_s)
     note = _note_on_tasks(session, answer, "delete")
     _done(session, f"The {_called(kind, app, name)} is deleted.", note)
-    if kind is kinds.APPS and answer.note:
+    if kind in {kinds.APPS, kinds.QUEUES} and answer.note:
         session.warn(answer.note)
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
@@ -131,6 +131,8 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
             session.info(f"The scaling policy of the group {group} is deleted with it.")
     if kind is kinds.QUEUES and (waiting := for_limits(session, app, name)):
         session.warn(f"{waiting} Such tasks run when a worker consumes from the queue again.")
+    if answer.is_partial:
+        raise CommandFailed(f"The queue {name} will come back.", Exit.PARTLY)
 
 
 def for_limits(session: Session, app: str, queue: str) -> str:

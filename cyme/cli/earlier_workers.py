@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
+from cyme.cli.actions import each_of
 from cyme.cli.exits import BadUsage
 from cyme.cli.printing import table
 from cyme.cli.text.clean import one_line
@@ -54,7 +55,8 @@ def end(session: Session, words: Sequence[str]) -> int:
         raise BadUsage("Use: cyme delete earlier-workers INSTANCE [PID]...")
     instance, *pids = words
     session.confirm(f"End earlier workers of {instance} and drop their tasks", 1)
-    for pid in [int(each) for each in pids] or [None]:  # type: ignore[list-item]
+
+    def end_one(pid: int | None) -> None:
         ended = session.client.instances.of(instance).end_earlier_workers(pid)
         for worker in ended:
             count = worker.task_count
@@ -62,4 +64,5 @@ def end(session: Session, words: Sequence[str]) -> int:
             session.info(f"The earlier worker {worker.pid} of {instance} ends and drops {tasks}.")
         if not ended:
             session.info(f"The instance {instance} has no earlier worker.")
-    return 0
+
+    return each_of(session, [int(each) for each in pids] or [None], end_one)

@@ -55,6 +55,7 @@ _REMEDIES = {
     "create-limit": "'cyme limit {name} -a {app} --at-once N' creates it",
     "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
     "force": "add --force",
+    "replace-release": "give 'cyme deploy {app}' the option --replace {name}",
     "send-token": "'cyme login' stores one, or set CYME_TOKEN and CYME_URL",
     "list-tokens": (
         "'cyme context show' shows where it is from, 'cyme-branch token list' lists the known "

@@ -236,8 +236,9 @@ def show_output(session: Session, output: str | None, first: int = 0) -> None:
 def _warn(session: Session, release: ReleaseInfo, before: ReleaseInfo | None = None) -> None:
     """Show what is new in the warnings of a release."""
     shown = before or ReleaseInfo({})
-    for warning in () if shown.warnings else release.warnings:
-        session.warn(warning)
+    for warning in release.warnings:
+        if warning not in shown.warnings:
+            session.warn(warning)
     if release.waits_for not in (None, shown.waits_for):
         session.warn(f"waiting: {release.waits_for}")
 

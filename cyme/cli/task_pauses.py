@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from cyme.cli import unmanaged
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.rows import infos
 from cyme.client.replies.apps import LimitInfo
 from cyme.text.words import did_you_mean
@@ -36,14 +36,15 @@ def _is_queue(session: Session, name: str) -> bool:
     return _TYPE in apps.all_names() and name in apps.of(_TYPE).queues
 
 
-def pause(session: Session, task: str, only: str | None) -> None:
+def pause(session: Session, task: str, only: str | None) -> Exit:
     app = session.need_app()
     limit = session.client.apps.of(app).limits.pause(task, only=only)
     again = f"cyme resume task {shlex.quote(task)} -a {app}"
     session.info(f"{task} is {pause_text(limit)}: '{again}' lets it run again.")
     if limit.warning:
         session.warn(limit.warning)
-    unmanaged.warn_of_limit(session, app, limit.warning or "", "the pause")
+    is_partial = unmanaged.warn_of_limit(session, app, limit.warning or "", "the pause")
+    return Exit.PARTLY if is_partial else Exit.OK
 
 
 def resume(session: Session, task: str, only: str | None) -> None:

@@ -32,8 +32,8 @@ def _worker(row: UnmanagedWorkerInfo) -> RunningWorker:
     return RunningWorker(node=row.node, announced_app=row.announced_app, additions=additions)
 
 
-def warn_of_pause(session: Session, app: str, queue: str) -> None:
-    """Name the workers that neither read a pause at the broker, nor get it from a watch."""
+def warn_of_pause(session: Session, app: str, queue: str) -> bool:
+    """Name the workers that neither read a pause nor get it from a watch; return if any exist."""
     from cyme.models.running_workers import reads_pauses  # noqa: PLC0415 - heavy
 
     nodes = []
@@ -47,17 +47,23 @@ def warn_of_pause(session: Session, app: str, queue: str) -> None:
             f"workers of {app}: instances, attached workers and watched ones. 'celery -A APP "
             f"control cancel_consumer {queue} -d {','.join(nodes)}' reaches the others."
         )
+    return bool(nodes)
 
 
-def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> None:
-    """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them."""
+def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> bool:
+    """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them.
+
+    Return whether there are any.
+    """
     from cyme.models.limit_warnings import ignoring_limits  # noqa: PLC0415 - heavy
 
     workers = {row.node: _worker(row) for row in _of_app(session, app)}
-    for sentence in ignoring_limits(app, workers, what):
+    sentences = ignoring_limits(app, workers, what)
+    for sentence in sentences:
         nodes, _, reason = sentence.partition(what)
         if not (nodes in shown and reason in shown):
             session.warn(sentence)
+    return bool(sentences)
 
 
 def _of_app(session: Session, app: str) -> list[UnmanagedWorkerInfo]:

@@ -19,11 +19,10 @@ class AlertTargets:
         """Return the targets. Only the ``origin`` of each URL is shown."""
         return self._calls.read_all(AlertTargetInfo, "GET", path_of(*_PATH))
 
-    def set(self, name: str, url: str, *, format: str = "auto") -> AlertTargetInfo:  # noqa: A002 - as in the API
-        """Create or replace a target on all branches."""
-        return self._calls.read(
-            AlertTargetInfo, "PUT", path_of(*_PATH, name), members={"url": url, "format": format}
-        )
+    def set(self, name: str, url: str, *, format: str | None = None) -> AlertTargetInfo:  # noqa: A002 - as in the API
+        """Create or change a target on all branches. Without ``format``, it keeps its own."""
+        members = {"url": url, "format": format} if format else {"url": url}
+        return self._calls.read(AlertTargetInfo, "PUT", path_of(*_PATH, name), members=members)
 
     def delete(self, name: str) -> None:
         """Delete a target on all branches."""

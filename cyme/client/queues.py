@@ -90,7 +90,8 @@ class Queue(Model):
     def pause(self) -> OkInfo:
         """Pause the queue: no worker of its app consumes from it until it is resumed.
 
-        The answer's ``note`` names the workers that only a running watch keeps from it.
+        The answer's ``note`` names the workers that only a running watch keeps from it. With
+        ``is_partial``, some workers go on consuming.
         """
         return self._calls.read(OkInfo, "POST", path_of(*self._path, "pause"))
 

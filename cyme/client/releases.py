@@ -177,6 +177,7 @@ class Releases:
         allow_empty_data: bool = False,
         before: str | None = None,
         project: Project | None = None,
+        replace: int | None = None,
         dry_run: bool = False,
         if_match: str | None = None,
         **changes: Unpack[WorkerChanges],
@@ -195,6 +196,7 @@ class Releases:
             allow_empty_data: Deploy a bundle although it lacks a SQLite database or uploads.
             before: A command that runs once in the shipped code, before any worker restarts.
             project: The origin of ``bundle``, whose commit the release records.
+            replace: The number of another caller's release under way, which this one may end.
             dry_run: Only return what the release would change.
             if_match: The ``etag`` that the app must still have.
             changes: Parameters of the app; None resets one.
@@ -208,6 +210,7 @@ class Releases:
             "allow_empty_data": allow_empty_data,
         }
         options |= {name: True for name, is_set in flags.items() if is_set}  # 0.7 lacks some
+        options |= {"replace": replace} if replace else {}
         members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
         members |= shipment_members(project, before)
         path = self._path("releases")

@@ -210,7 +210,7 @@ class Applications(UseCases):
     def learn_unknown(self) -> None:
         """Ask other branches for the applications of which this branch knows nothing yet."""
         for_all(
-            filter(self._is_unknown, self._records.apps()),
+            filter(self.is_unknown, self._records.apps()),
             lambda app: self._ask_others(app, None, self._records.instances_of(app.name)),
             timeout_s=APPLICATION_QUERY_TIMEOUT_S,
         )
@@ -222,7 +222,7 @@ class Applications(UseCases):
             DeadlineExceeded: One is still loading. The message names no app.
         """
         deadline = self._deadlines.after(QUEUE_S)
-        for app in filter(self._is_unknown, self._records.apps()):
+        for app in filter(self.is_unknown, self._records.apps()):
             source = self._known.source(wanted_spec(self._records, None, app))
             if self._known.has_failed(source):
                 self._ask_others(app, None, self._records.instances_of(app.name))
@@ -234,7 +234,7 @@ class Applications(UseCases):
                 error = DeadlineExceeded("An application is still loading. Try again.")
                 raise error.suggesting(AWAIT_LOAD) from exc
 
-    def _is_unknown(self, app: App) -> bool:
+    def is_unknown(self, app: App) -> bool:
         return app.spec.application_name is not None and self._find_application(None, app) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
@@ -355,7 +355,7 @@ class Applications(UseCases):
                 self.insist_on(record, 0.0 if has_failed else QUEUE_S)
         except DeadlineExceeded:
             waits = [] if has_failed else [AWAIT_LOAD]
-        if self._is_unknown(record):
+        if self.is_unknown(record):
             end = self._find.slip_of_queue(record, name) or "."
             end += (
                 f" The application {record.spec.application_name!r} has not loaded, so the queues "

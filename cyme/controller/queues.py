@@ -31,6 +31,8 @@ class Deletion(Struct, frozen=True):
 
     warning: str  # names the instances that now consume from other queues
     groups: tuple[str, ...]  # those whose scaling policies were deleted
+    note: str  # says what is left of the queue and its pause
+    is_partial: bool = False  # whether the queue will come back
 
 
 class Queues(UseCases):
@@ -147,7 +149,8 @@ class Queues(UseCases):
     ) -> Deletion:
         """Delete a declaration; with ``force``, its consumers and scaling policies too.
 
-        The queue on the broker stays, with its messages.
+        The queue on the broker stays, with its messages. Its pause stays while the application
+        may have the queue, because its workers would consume from it again.
         """
         require(caller, Role.OPERATOR, "delete queues")
         deadline = self._deadlines.after(timeout_s)
@@ -178,8 +181,9 @@ class Queues(UseCases):
                 self._writes.without_queue(instance, name) for instance in mine
             ]
             record = self._find.app(app)
-            paused = _with_pause(record, name, False)
-            if paused != record.paused_queues:  # a queue that is declared again starts unpaused
+            note = self._remains(record, name)
+            if name in record.paused_queues and not self._may_live_on(record, name):
+                paused = _with_pause(record, name, False)  # declared again, it starts unpaused
                 changed.append(self._writes.next_version(record, paused_queues=paused))
             policies = self._policies(app, name)
             changed += map(self._writes.tombstone, policies.values())
@@ -191,7 +195,29 @@ class Queues(UseCases):
                 self._writes.record("scaling.ended", caller, action, app=app)
             action = f"queue {name!r} deleted"
             self._writes.record("queue.deleted", caller, action, app=app, queue=name)
-        return Deletion(warning, tuple(policies))
+        return Deletion(warning, tuple(policies), note)
+
+    def _may_live_on(self, app: App, queue: str) -> bool:
+        """Return whether an application may declare or read a queue that has no record."""
+        if self._applications.is_unknown(app) or self._find.own_queue(app, queue) is not None:
+            return True
+        instances = self._records.instances_of(app.name)
+        following = (replace(each, queues=()) for each in instances if {*each.queues} <= {queue})
+        return any(queue in self._find.queues_consumed(each) for each in following)
+
+    def _remains(self, app: App, queue: str) -> str:
+        """Return a sentence about what a deletion leaves of a queue and its pause."""
+        is_paused = queue in app.paused_queues
+        if self._find.own_queue(app, queue) is not None:
+            pause = ", and stays paused" if is_paused else ""
+            return f"The application declares {queue!r} too, so the queue stays{pause}."
+        if not is_paused:
+            return ""
+        if self._may_live_on(app, queue):
+            return (
+                f"{queue!r} stays paused until you resume it, because the application may have it."
+            )
+        return f"The pause of {queue!r} has ended with it."
 
     def _policies(self, app: str, queue: str) -> dict[str, Policy]:
         """Return the scaling policies that would add workers for a queue, by their groups."""

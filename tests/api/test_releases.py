@@ -226,6 +226,44 @@ def test_a_new_release_ends_the_open_one(shop):
     assert (replaced["state"], bool(replaced["ended_at"])) == ("failed", True)
 
 
+def test_a_release_of_another_user_ends_only_by_its_number(shop):
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    shop.steps(1)
+    for verb, path, body in (
+        ("POST", "/shop/releases/", {}),
+        ("POST", "/shop/releases/", {"replace": 7}),
+        ("POST", "/shop/releases/", {"dry_run": True}),
+        ("PUT", "/shop/", {"pool": "threads"}),
+    ):
+        reply = shop.ask(verb, path, OPERATOR, **body)
+        assert reply.status_code == 409
+        assert reply.json["detail"].startswith("Release 1 by anna is under way")
+    assert [each["state"] for each in shop.get("/shop/releases/")] == ["first"]
+    assert shop.ask("PUT", "/shop/", OPERATOR, stop_timeout=5).status_code == 200
+
+    started = shop.ask("POST", "/shop/releases/", OPERATOR, replace=1).json
+    assert started["warnings"] == ["It ends release 1 by anna, which has not finished."]
+    ending = f"release 1 was replaced by release 2 of {started['by']}"
+    assert shop.get("/shop/releases/1/")["reason"] == ending
+    assert shop.get("/shop/releases/2/")["warnings"] == []
+
+
+def test_a_change_carries_on_that_of_another_user(shop):
+    shop.ask("PUT", "/shop/", workdir="/srv/43")
+    assert shop.ask("POST", "/shop/releases/", OPERATOR).status_code == 409
+    assert shop.ask("PUT", "/shop/", OPERATOR, pool="threads").status_code == 200
+    shop.steps()
+    instance = shop.get("/instances/w2/")
+    assert (instance["workdir"], instance["pool"]) == ("/srv/43", "threads")
+
+
+def test_a_release_that_goes_back_holds_up_nobody(shop):
+    begin(shop)
+    shop.ask("POST", "/shop/rollback/")
+    reply = shop.ask("POST", "/shop/releases/", OPERATOR)
+    assert (reply.status_code, reply.json["warnings"]) == (202, [])
+
+
 def test_a_change_by_an_earlier_cyme_becomes_a_release(shop):
     shop.ask("POST", "/shop/releases/", workdir="/srv/43")
     shop.steps()

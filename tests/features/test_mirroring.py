@@ -366,7 +366,7 @@ def test_a_pause_that_the_broker_has_missed_says_so_and_is_stored_later(store, n
     branch.admin.queues.put(APP, "mail")
     settle(store, branch)
     store.error = BrokerUnavailable("The broker is away.")
-    assert "Attached workers miss" in branch.service.queue_pauses.pause(APP, "mail", **CALL)
+    assert "Attached workers miss" in branch.service.queue_pauses.pause(APP, "mail", **CALL).note
     store.error = None
     settle(store, branch)
     assert store.exists(pauses_document(APP))

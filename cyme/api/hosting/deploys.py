@@ -61,6 +61,7 @@ class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, ca
     before: Command | None = None
     commit: Commit | None = None
     has_changes: Flag = False
+    replace: Annotated[int, whole(1, 2**53 - 1)] | None = None
     dry_run: Flag = False
 
 
@@ -82,7 +83,10 @@ class DeploysResource(Resource):
         headers=CONDITIONS,
     )
     def deploy(self, req: ApiRequest, app: str) -> ReleaseReply:
-        """Start a release. Without settings it restarts the workers for new code in place."""
+        """Start a release. Without settings it restarts the workers for new code in place.
+
+        It ends a release of another caller only if ``replace`` has the number of that release.
+        """
         given = dict(req.given)
         part = given.pop("at_a_time", None)
         watch_s = given.pop("watch", None)
@@ -98,6 +102,7 @@ class DeploysResource(Resource):
             commit=given.pop("commit", None) or "",
             has_changes=given.pop("has_changes"),
             is_strict=given.pop("strict"),
+            replaces=given.pop("replace", None),
         )
         dry_run = given.pop("dry_run")
         release = self._service.hosting.releases.deploy(

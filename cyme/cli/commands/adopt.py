@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text
 from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
@@ -17,6 +17,7 @@ from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number
+from cyme.client.errors import ClientError
 from cyme.client.replies.workers import AdoptionInfo, CandidateInfo
 from cyme.worker_protocol import system
 
@@ -118,7 +119,12 @@ def _adopt_all(session: Session, requests: Sequence[Mapping[str, Any]]) -> int:
     rows: list[AdoptionInfo] = []
     try:
         for request in requests:
-            rows.append(_adopt(session, request))
+            try:
+                rows.append(_adopt(session, request))
+            except ClientError as exc:
+                if not rows:
+                    raise
+                raise CommandFailed(error_text(exc), Exit.PARTLY) from exc
             for note in rows[-1].notes if session.given.yes else ():
                 session.warn(note)
             rows[-1] = _follow(session, rows[-1], {"starting"}, is_new=True)

@@ -7,6 +7,7 @@ import sys
 import click
 
 from cyme.cli import environment
+from cyme.cli.actions import each_of
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.kinds import ALERT_TARGETS
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
@@ -38,13 +39,11 @@ alert_target = Group(
 @click.argument("name")
 @option(
     "--format",
-    "The form of the body. auto recognizes chats by their URLs.",
+    "The form of the body. auto recognizes chats by their URLs.  [default: as before, or auto]",
     name="form",
     type=click.Choice(["auto", "json", "text", "teams", "discord", "pagerduty"]),
-    default="auto",
-    show_default=True,
 )
-def set_target(session: Session, name: str, form: str) -> None:
+def set_target(session: Session, name: str, form: str | None) -> None:
     if environment.is_terminal(sys.stdin):
         url = click.prompt("URL", hide_input=True, err=True)
     else:
@@ -52,7 +51,8 @@ def set_target(session: Session, name: str, form: str) -> None:
     if not (url := url.removeprefix("\N{BYTE ORDER MARK}").strip()):
         raise BadUsage("Standard input has no URL.")
     target = session.patient_client.alert_targets.set(name, url, format=form)
-    session.info(f"Alerts are sent to {target.origin}. Try it: cyme alert-target test {name}")
+    kept = "" if form or target.get("is_auto", True) else f", still in the format {target.format}"
+    session.info(f"Alerts are sent to {target.origin}{kept}. Try it: cyme alert-target test {name}")
 
 
 @command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
@@ -66,11 +66,15 @@ def list_targets(session: Session) -> None:
 @OUTPUT
 def test(session: Session, names: tuple[str, ...]) -> Exit:
     targets = session.patient_client.alert_targets
-    answers = [targets.test(name) for name in names or [each.name for each in targets.all()]]
-    if not answers:
+    names = names or tuple(each.name for each in targets.all())
+    if not names:
         raise CommandFailed(_NONE, Exit.NOT_FOUND)
+    answers: list[AlertTestInfo] = []
+    code = each_of(session, names, lambda name: answers.append(targets.test(name)))
     print_result(session, {"items": answers}, list(map(_line, answers)))
-    return Exit.OK if all(each.ok for each in answers) else Exit.FAILED
+    if all(each.ok for each in answers):
+        return code
+    return Exit.PARTLY if any(each.ok for each in answers) else Exit.FAILED
 
 
 @command("delete", "Delete a target.", group=alert_target)

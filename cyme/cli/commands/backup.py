@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.session import Session
@@ -26,7 +26,7 @@ from cyme.text.words import counted
 @click.argument("file", type=click.Path(dir_okay=False))
 @option("--without-history", "Leave out the task history.")
 @OUTPUT
-def backup(session: Session, file: str, without_history: bool) -> None:
+def backup(session: Session, file: str, without_history: bool) -> Exit:
     if session.given.app:
         raise BadUsage("A backup has the whole cluster. Leave out --app.")
     if file == "-":
@@ -47,3 +47,4 @@ def backup(session: Session, file: str, without_history: bool) -> None:
     session.info(
         "The file has all secrets of the cluster. Keep it private, and on another machine."
     )
+    return Exit.PARTLY if made.warnings else Exit.OK  # each warning names something that it lacks

@@ -9,7 +9,7 @@ from typing import Any
 from cyme.cli import actions, earlier_workers, environment, kinds, last_queue, scaler, waiting
 from cyme.cli.commands.place import show_moves
 from cyme.cli.completing import typed_words
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
@@ -149,8 +149,8 @@ def _delete_branch(session: Session, name: str, *, force: bool) -> None:
     """Delete a branch, and show where its instances move."""
     moves = session.client.branch_of(name).delete(force=force)
     session.info(f"The branch {name} is deleted.")
-    if moves:
-        show_moves(session, moves)
+    if moves and show_moves(session, moves):
+        raise CommandFailed(f"Some instances of {name} run nowhere now.", Exit.PARTLY)
 
 
 def _delete_consumers(session: Session, names: Sequence[str], *, missing_ok: bool) -> int:

@@ -113,6 +113,9 @@ RELEASE_OPTIONS = together(
 @option(
     "--allow-shared-queues", "With --from: let a new app take tasks from the queues of another app."
 )
+@option(
+    "--replace N", "End this release, which another user has under way.", type=click.IntRange(1)
+)
 @YES
 @RELEASE_OPTIONS
 def deploy(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cyme.cli import unmanaged
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, print_rows
@@ -36,12 +36,12 @@ _NONE = "none"
 @option("--per ARGUMENT", "Apply --at-once and --rate to each value of this argument.")
 @option("--total N", "With --per: run at most this many at a time over all values.")
 @OUTPUT
-def limit(session: Session, task: str, **options: str | None) -> None:
+def limit(session: Session, task: str, **options: str | None) -> Exit:
     app = session.need_app()
     given = present(options)
     if not given:
         print_rows(session, LIMITS, [row_of(session, LIMITS, task)], single=True)
-        return
+        return Exit.OK
     for name, value in given.items():
         if not value.strip():  # probably an unset shell variable
             raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
@@ -51,7 +51,8 @@ def limit(session: Session, task: str, **options: str | None) -> None:
     session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
     if row.warning:
         session.warn(row.warning)
-    unmanaged.warn_of_limit(session, app, row.warning or "")
+    is_partial = unmanaged.warn_of_limit(session, app, row.warning or "")
+    return Exit.PARTLY if is_partial else Exit.OK
 
 
 def _in_words(row: LimitInfo) -> str:

@@ -6,7 +6,7 @@ import time
 
 import click
 
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, YES, command, option
 from cyme.cli.printing import print_data
 from cyme.cli.session import MANY, Session
@@ -34,7 +34,7 @@ _SETTLING_POLL_S = 1.0
 @option("--dry-run", "Only show what would happen.")
 @YES
 @OUTPUT
-def rotate_secret(session: Session, dry_run: bool) -> None:
+def rotate_secret(session: Session, dry_run: bool) -> Exit:
     done = _rotated(session, dry_run=dry_run)
     if session.given.output is not None:
         print_data(session, done)
@@ -42,6 +42,7 @@ def rotate_secret(session: Session, dry_run: bool) -> None:
         session.out(f"Would {_described(done)}.")
     else:
         _report(session, done)
+    return Exit.PARTLY if isinstance(done, RotationInfo) and done.unconfirmed else Exit.OK
 
 
 def _rotated(session: Session, *, dry_run: bool) -> RotationPlanInfo | RotationInfo:

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import click
 
+from cyme.cli.actions import each_of
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command, option
@@ -82,7 +83,7 @@ def mute(session: Session, cause: str | None, subject: str, for_s: float, note: 
 )
 @click.argument("cause")
 @click.argument("subject", required=False)
-def unmute(session: Session, cause: str, subject: str | None) -> None:
+def unmute(session: Session, cause: str, subject: str | None) -> Exit:
     mutes = session.patient_client.mutes
     matching = [
         each
@@ -93,9 +94,12 @@ def unmute(session: Session, cause: str, subject: str | None) -> None:
     ]
     if not matching:
         raise CommandFailed("There is no such mute. 'cyme get mutes' lists them.", Exit.NOT_FOUND)
-    for each in matching:
+
+    def end(each: MuteInfo) -> None:
         mutes.delete(each.id)
         session.info(f"{_named(each)} is no longer muted.")
+
+    return each_of(session, matching, end)
 
 
 def _problems(session: Session) -> Sequence[_Problem]:

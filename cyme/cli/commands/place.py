@@ -8,6 +8,7 @@ import click
 
 from cyme.cli import actions, kinds
 from cyme.cli.environment import may_ask
+from cyme.cli.exits import Exit
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, command, kept, option
 from cyme.cli.printing import print_rows, print_written
@@ -76,7 +77,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
     branch_row = row_of(session, kinds.BRANCHES, branch)
     model = session.client.branch_of(branch)
     if dry_run or (branch_row.instances and not session.given.yes and may_ask()):
-        code = show_moves(session, model.drain(dry_run=True))
+        code = show_moves(session, model.drain(dry_run=True), are_planned=True)
         if dry_run:
             return code
     session.confirm(
@@ -114,7 +115,7 @@ def rebalance(session: Session, dry_run: bool) -> int:
     session.given.warn_of_unread("app")  # as for a drain
     planned = session.client.rebalance(dry_run=True)
     if dry_run or not planned:
-        return show_moves(session, planned)
+        return show_moves(session, planned, are_planned=True)
     moving = [each for each in planned if each.target]
     session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
     moves = session.client.rebalance()
@@ -123,8 +124,8 @@ def rebalance(session: Session, dry_run: bool) -> int:
     return show_moves(session, moves)
 
 
-def show_moves(session: Session, moves: Sequence[Move]) -> int:
-    """Print moves, and return 1 if an instance cannot move."""
+def show_moves(session: Session, moves: Sequence[Move], *, are_planned: bool = False) -> Exit:
+    """Print moves. If an instance cannot move, return PARTLY if others have begun, else FAILED."""
     print_rows(
         session, _MOVES, [_MoveRow(asdict(each)) for each in moves], nothing="No instance moves."
     )
@@ -136,4 +137,6 @@ def show_moves(session: Session, moves: Sequence[Move]) -> int:
             "'cyme move INSTANCE BRANCH' moves a pinned instance; 'cyme set instance INSTANCE "
             "pinned=false' lets Cyme move it."
         )
-    return 1 if stuck else 0
+    if not stuck:
+        return Exit.OK
+    return Exit.FAILED if are_planned or len(stuck) == len(moves) else Exit.PARTLY

@@ -266,10 +266,9 @@ _ONLY = option(
 )
 @_SWITCHED
 @_ONLY
-def pause(session: Session, words: Sequence[str], only: str | None) -> None:
+def pause(session: Session, words: Sequence[str], only: str | None) -> Exit:
     if (task := task_pauses.task_in(session, words, only)) is not None:
-        task_pauses.pause(session, task, only)
-        return
+        return task_pauses.pause(session, task, only)
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     done = section_of(session, kind, app).of(name).pause()
     of_type = ""
@@ -278,10 +277,12 @@ def pause(session: Session, words: Sequence[str], only: str | None) -> None:
         of_type = "schedule "
         again = "lets it run again"
     session.info(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
-    if kind is kinds.QUEUES:
-        if done.note:
-            session.warn(done.note)
-        unmanaged.warn_of_pause(session, app, name)
+    if kind is kinds.SCHEDULES:
+        return Exit.OK
+    if done.note:
+        session.warn(done.note)
+    is_partial = unmanaged.warn_of_pause(session, app, name) or done.is_partial
+    return Exit.PARTLY if is_partial else Exit.OK
 
 
 @command(
@@ -296,10 +297,10 @@ def pause(session: Session, words: Sequence[str], only: str | None) -> None:
 )
 @_SWITCHED
 @_ONLY
-def resume(session: Session, words: Sequence[str], only: str | None) -> None:
+def resume(session: Session, words: Sequence[str], only: str | None) -> Exit:
     if (task := task_pauses.task_in(session, words, only)) is not None:
         task_pauses.resume(session, task, only)
-        return
+        return Exit.OK
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     done = section_of(session, kind, app).of(name).resume()
     is_queue = kind is kinds.QUEUES
@@ -308,6 +309,7 @@ def resume(session: Session, words: Sequence[str], only: str | None) -> None:
     )
     if is_queue and done.note:
         session.warn(done.note)
+    return Exit.PARTLY if is_queue and done.is_partial else Exit.OK
 
 
 @command(

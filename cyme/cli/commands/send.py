@@ -9,7 +9,7 @@ import click
 
 from cyme.cli import kinds, messages, reruns
 from cyme.cli.commands.queue import print_sent
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.moments import WHEN_IT_RUNS
 from cyme.cli.options import (
     APP_NAME,
@@ -185,4 +185,7 @@ def take_over(session: Session, app_name: str | None, dry_run: bool) -> int:
         session.warn(f"Without beat, these hooks no longer run: {', '.join(hooks)}.")
     if dry_run and taken:
         session.info("This was a dry run: nothing was changed.")
-    return 1 if refused else 0
+    if not refused:
+        return Exit.OK
+    is_any_sent = not dry_run and refused + len(hooks) < len(taken)
+    return Exit.PARTLY if is_any_sent else Exit.FAILED

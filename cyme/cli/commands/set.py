@@ -15,6 +15,7 @@ from cyme.cli.reading import row_of
 from cyme.cli.session import Session
 from cyme.cli.type_names import split_types
 from cyme.client.replies.apps import QueueInfo, ScheduleInfo
+from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import AppInfo, InstanceInfo
 
 _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
@@ -61,10 +62,11 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         row: AppInfo | InstanceInfo | QueueInfo | ScheduleInfo = row_of(session, kind, name)
         app = name if isinstance(row, AppInfo) else row.app
         members = with_absolute_paths(session, parameters_in(parameters, row))
+        under_way = releases.open_release(session, name) if isinstance(row, AppInfo) else None
         written = actions.change(session, kind, app, name, members)
         print_written(session, kind, written)
         if isinstance(row, AppInfo):
-            _report_release(session, name)
+            _report_release(session, name, under_way)
             inheritance.warn_of_overrides(session, row, members)
         if isinstance(row, InstanceInfo) and not members.get("queues", True):
             last_queue.warn(session, [row])
@@ -90,6 +92,8 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     return Exit.OK
 
 
-def _report_release(session: Session, app: str) -> None:
+def _report_release(session: Session, app: str, before: ReleaseInfo | None) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
+        if before and before.number != release.number and before.kind != "change":
+            session.warn(f"The change ends release {before.number} by {before.by}.")
         session.info(f"Release {release.number} is under way; 'cyme wait app {app}' follows it.")

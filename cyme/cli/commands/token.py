@@ -97,17 +97,17 @@ def revoke(
     force: bool,
     branch: str | None,
     all_branches: bool,
-) -> None:
+) -> Exit:
     if all_branches and branch is not None:
         raise BadUsage("Use --branch or --all-branches, not both.")
     # All machines have a token of that name, and each needs its own.
     is_of_one = branch is not None or (name == FIRST_ADMIN and not all_branches)
     if not is_of_one:
-        _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
-    elif cascade:
+        return _revoke_everywhere(session, name, cascade=cascade, force=force, is_sure=all_branches)
+    if cascade:
         raise BadUsage("--cascade is not for the token of one branch.")
-    else:
-        _revoke_at(session, name, branch or here(session), force=force)
+    _revoke_at(session, name, branch or here(session), force=force)
+    return Exit.OK
 
 
 def _revoke_at(session: Session, name: str, branch: str, *, force: bool) -> None:
@@ -122,7 +122,7 @@ def _revoke_at(session: Session, name: str, branch: str, *, force: bool) -> None
 
 def _revoke_everywhere(
     session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
-) -> None:
+) -> Exit:
     access = session.client.cluster_tokens.access()
     made = sorted({each.name for each in session.client.cluster_tokens.access(made_by=name).tokens})
     also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
@@ -136,7 +136,8 @@ def _revoke_everywhere(
             "token list'. If a branch that is down has one, that token ends when it returns.",
             Exit.NOT_FOUND,
         )
-    session.info(f"The token {name} is revoked in the whole cluster.")
+    where = "on the branches that answer" if done.unconfirmed else "in the whole cluster"
+    session.info(f"The token {name} is revoked {where}.")
     if ended := done.also_revoked:
         session.info(f"So are the tokens that it has made: {', '.join(ended)}.")
     if valid := done.still_valid:
@@ -151,3 +152,4 @@ def _revoke_everywhere(
             f"The revocation has not reached {listed(done.unconfirmed)} yet. A branch that is "
             "down learns it when it returns. One that is cut off accepts the token until then."
         )
+    return Exit.PARTLY if done.unconfirmed else Exit.OK

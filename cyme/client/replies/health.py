@@ -117,7 +117,8 @@ class ClusterVitalsInfo(TypedInfo):
 class AlertTargetInfo(TypedInfo):
     """A target without the secret part of its URL, and the deliveries of the branch that answers.
 
-    ``is_fixed`` is true for a target of ``--alert-url``.
+    ``is_fixed`` is true for a target of ``--alert-url``, and ``is_auto`` if the URL decides its
+    ``format``.
     """
 
     name: str
@@ -127,6 +128,7 @@ class AlertTargetInfo(TypedInfo):
     delivered: int
     waiting: int
     error: str
+    is_auto: bool
 
 
 class AlertTestInfo(TypedInfo):

@@ -123,6 +123,8 @@ class OkInfo(TypedInfo):
 
     ``warning`` names instances that now consume from their application's queues.
     ``ended_policies`` has the groups whose scaling policies were deleted with a queue.
+    ``is_partial`` is true if a pause or a resume has missed workers, or if a deleted queue will
+    come back. ``note`` explains that.
     """
 
     ok: str
@@ -130,6 +132,7 @@ class OkInfo(TypedInfo):
     note: str | None
     warning: str | None
     ended_policies: Sequence[str]
+    is_partial: bool | None
 
 
 class FinishingTaskInfo(TypedInfo):

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
 from cyme.errors import Conflict, NotFound, Remedy
-from cyme.features.alerts.formats import PAGERDUTY, body_of, format_of
+from cyme.features.alerts.formats import AUTO, PAGERDUTY, body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
     AlertTarget,
@@ -148,6 +148,7 @@ class AlertTargets(PeriodicTask):
                 name=name,
                 origin=route.sender.name,
                 format=route.format,
+                is_auto=route.target.format == AUTO,
                 is_fixed=route.target in self._fixed,
                 delivered=route.outbox.delivered,
                 waiting=route.outbox.waiting,

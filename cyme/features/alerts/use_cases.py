@@ -6,6 +6,9 @@ from datetime import UTC, datetime
 
 from cyme.controller.shared_list import SHARE_TIMEOUT_S
 from cyme.controller.use_cases import Context, UseCases
+from cyme.errors import InvalidRequest
+from cyme.features.alerts.formats import AUTO, PAGERDUTY, format_of
+from cyme.features.alerts.pagerduty import routing_key_in
 from cyme.features.alerts.rules.targets import TargetAnswer, TargetStatus
 from cyme.features.alerts.targets import AlertTargets
 from cyme.models.access import Caller, Role, require
@@ -24,9 +27,20 @@ class Alerting(UseCases):
         """Return the targets, with the deliveries of this branch."""
         return self._alert_targets.statuses()
 
-    def put(self, name: str, url: str, form: str, *, caller: Caller) -> tuple[TargetStatus, bool]:
-        """Create or replace a target on all branches; return it, and whether it is new."""
+    def put(
+        self, name: str, url: str, form: str | None, *, caller: Caller
+    ) -> tuple[TargetStatus, bool]:
+        """Create or change a target on all branches; return it, and whether it is new.
+
+        Without ``form``, a target keeps the format that was chosen for it.
+        """
         require(caller, Role.ADMIN, _ACTION)
+        chosen = {each.name: each.format for each in self.targets() if not each.is_auto}
+        form = form or chosen.get(name, AUTO)
+        if format_of(url, form) == PAGERDUTY and not routing_key_in(url):
+            raise InvalidRequest.of(
+                "url", "needs PagerDuty's integration key: add ?routing_key=KEY to it"
+            )
         is_new = self._alert_targets.put(check_name("alert target", name), url, form)
         status = next(each for each in self._alert_targets.statuses() if each.name == name)
         action = f"alert target {name!r} set to {status.origin}"

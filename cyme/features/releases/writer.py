@@ -8,7 +8,7 @@ from operator import attrgetter
 from cyme.application.specs import effective_spec, pool_of
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import NotFound
+from cyme.errors import Conflict, NotFound, Remedy
 from cyme.features.releases.rules import retention
 from cyme.models import releases
 from cyme.models.changes import next_version, what_changed
@@ -58,15 +58,38 @@ class ReleaseWriter(UseCases):
             raise NotFound.of("release", number, f"An app keeps its latest {KEPT_MAX} releases.")
         return release
 
+    def cut_short_by(self, app: str, kind: ReleaseKind) -> Release | None:
+        """Return the release under way that a new one of some kind would end unfinished."""
+        latest = self._records.release(app)
+        return latest if latest is not None and releases.is_cut_short(latest, kind) else None
+
+    def check_turn(self, release: Release, replaces: int | None = None) -> None:
+        """Raise ``Conflict`` if a new release would end another caller's without naming it."""
+        other = self.cut_short_by(release.app, release.kind)
+        if other is None or other.by == release.by or other.number == replaces:
+            return
+        remedy = Remedy(
+            "replace-release", other.app, other.name, f"deploy with replace={other.name}"
+        )
+        raise Conflict(
+            f"Release {other.number} by {other.by} is under way, and this would end it unfinished. "
+            f"Nothing was changed. Wait for it, roll it back, or {remedy}."
+        ).suggesting(remedy)
+
     # --- changes of the app ---------------------------------------------------------------------
 
     def of_change(self, before: App, after: App, by: str) -> Release | None:
-        """Return the release for a change of an app; None if the change restarts no worker."""
+        """Return the release for a change of an app; None if the change restarts no worker.
+
+        Raises:
+            Conflict: It would end the deploy or the rollback of another caller.
+        """
         restarts = releases.restarts_workers(before.spec, after.spec)
         if not restarts and not self._resizes(before, after):
             return None
         latest = self._records.release(after.name)
         release = self.of_changed(after, releases.current(before, latest), by)
+        self.check_turn(release)
         instances = self._records.instances_of(after.name)
         affected = [each for each in instances if releases.affects(release, each.spec)]
         states = {self._statuses.of(each).status.state for each in affected}

@@ -8,7 +8,8 @@ Laws:
 * a worker is noted before it gets ``cancel_consumer``, and forgotten only after an answer has shown
   the queue again. So no crash of the watch leaves a worker without its queue;
 * only the process that has lost a queue gets ``add_consumer``. It still has the declaration, so the
-  command has only the name, and the broker gets no declaration that it could refuse.
+  command has only the name, and the broker gets no declaration that it could refuse;
+* the deletion of a queue lets no running worker consume from it again.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from typing import Final, NamedTuple
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.monitors import Brokers
-from cyme.controller.queues import Queues
+from cyme.controller.queues import Deletion, Queues
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import CymeError
+from cyme.errors import Conflict, CymeError
 from cyme.features.watching.stored_pauses import StoredPauses
 from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller, Role, require
@@ -31,6 +32,7 @@ from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker, reads_pauses
 from cyme.store.pauses import QueuePause, Taking
 from cyme.text.words import does, listed
+from cyme.values import replace
 
 logger = logging.getLogger(__name__)
 
@@ -54,6 +56,13 @@ class _Sent(NamedTuple):
     at: float
 
 
+class Switched(NamedTuple):
+    """The outcome of a pause or a resume. It is partial if some workers go on as before."""
+
+    note: str
+    is_partial: bool
+
+
 class QueuePauses(UseCases):
     def __init__(
         self,
@@ -73,11 +82,11 @@ class QueuePauses(UseCases):
         self._sent: dict[tuple[str, str], dict[str, _Sent]] = {}  # by app and queue, and by node
         self._keeping = BoundedSemaphore()
 
-    def pause(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> str:
-        """Pause a queue, and return sentences about the workers that do not pause themselves."""
+    def pause(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> Switched:
+        """Pause a queue. The note names the workers that do not pause themselves."""
         trouble = self._switch(self._queues.pause, app, queue, caller, timeout_s)
         if not self._workers.is_watched_app(app):
-            return trouble
+            return Switched(trouble, is_partial=bool(trouble))
         workers = [each for each in self._survey(app) if queue in each.queues]
         trouble = self._keep_now(app) or trouble
         fleeting = [each.node for each in workers if not _keeps_tasks(each, queue)]
@@ -94,15 +103,55 @@ class QueuePauses(UseCases):
                 f"{does(fleeting, 'keep')} consuming from {queue}, because the broker would "
                 "drop its tasks without a consumer."
             )
-        return " ".join(filter(None, [*sentences, trouble]))
+        note = " ".join(filter(None, [*sentences, trouble]))
+        return Switched(note, is_partial=bool(fleeting or trouble))
 
-    def resume(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> str:
-        """Resume a queue, and return a sentence if that has not reached all workers."""
+    def resume(self, app: str, queue: str, *, caller: Caller, timeout_s: float) -> Switched:
+        """Resume a queue. The note says why that has not reached all workers."""
         trouble = self._switch(self._queues.resume, app, queue, caller, timeout_s)
-        if not self._workers.is_watched_app(app):
-            return trouble
-        self._survey(app)
-        return self._keep_now(app) or trouble
+        if self._workers.is_watched_app(app):
+            self._survey(app)
+            trouble = self._keep_now(app) or trouble
+        return Switched(trouble, is_partial=bool(trouble))
+
+    def delete(
+        self,
+        app: str,
+        queue: str,
+        *,
+        force: bool = False,
+        caller: Caller,
+        if_match: int | None = None,
+        timeout_s: float,
+    ) -> Deletion:
+        """Delete a queue as ``Queues.delete`` does, after ``check_deletion``."""
+        require(caller, Role.OPERATOR, "delete queues")
+        self.check_deletion(app, queue)
+        done = self._queues.delete(
+            app, queue, force=force, caller=caller, if_match=if_match, timeout_s=timeout_s
+        )
+        watched = (each for each in self._workers.watched(app) if each.runs)
+        nodes = sorted({each.node for each in watched if queue in each.lasting_queues})
+        if not nodes:
+            return done
+        note = f"The watch declares {queue!r} again, because {does(nodes, 'consume')} from it."
+        return replace(done, note=note, is_partial=True)
+
+    def check_deletion(self, app: str, queue: str) -> None:
+        """Raise ``Conflict`` if running workers that no branch has started would lose its pause."""
+        if (
+            self._records.queue(app, queue) is None
+            or queue not in self._find.app(app).paused_queues
+        ):
+            return
+        # The last survey counts too, because the broker may be away.
+        running = [*self._survey(app), *(it for it in self._workers.watched(app) if it.runs)]
+        obeying = (each for each in running if each.is_watched or not _is_plain(each))
+        if nodes := sorted({each.node for each in obeying if queue in each.queues}):
+            raise Conflict(
+                f"The queue {queue!r} is paused, and {listed(nodes)} would consume from it again "
+                "after its deletion. Stop those workers, or start them without the queue."
+            )
 
     def keep(self, app: str) -> None:
         """Take the paused queues from an app's plain workers, and give the resumed ones back."""

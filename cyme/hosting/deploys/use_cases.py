@@ -84,13 +84,20 @@ class Releases(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Release:
-        """Start a release of changed settings or, without any, of new code in the same location."""
+        """Start a release of changed settings or, without any, of new code in the same location.
+
+        The ``warnings`` of the answer name the release that it ends unfinished.
+
+        Raises:
+            Conflict: That release is another caller's, and ``options`` do not name it.
+        """
         require(caller, Role.OPERATOR, "deploy")
         if options.before:
             require(caller, Role.ADMIN, "run a command before a release")
         check_changes(changes)
         record = self._find.app(app)
-        return self._at_driver(
+        ended = self._release_writer.cut_short_by(app, ReleaseKind.DEPLOY)
+        release = self._at_driver(
             record,
             self.deploy_here,
             changes=changes,
@@ -100,6 +107,10 @@ class Releases(UseCases):
             caller=caller,
             timeout_s=timeout_s,
         )
+        if ended is None:
+            return release
+        warning = f"It ends release {ended.number} by {ended.by}, which has not finished."
+        return replace(release, warnings=(warning, *(release.warnings or ())))
 
     @remote(writes=True)
     def deploy_here(
@@ -125,6 +136,7 @@ class Releases(UseCases):
             check_match("app", app, if_match)
             release = self._new_deploy(app, changes, options, locations, caller)
             self._check(app, release, caller)
+            self._release_writer.check_turn(release, options.replaces)
             if not dry_run:
                 return self._deploy(app, release, deadline)
         return self._previewed(app, release, LOAD_PART * self._deadlines.left_s(deadline))

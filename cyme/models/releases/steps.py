@@ -113,7 +113,19 @@ def _replaced(latest: Release, successor: Release) -> Release:
     if is_everywhere(latest):
         reason = f"every worker had it before release {successor.number} began"
         return replace(latest, state=ReleaseState.DONE, reason=reason)
-    return superseded(latest)
+    ended = superseded(latest)
+    if ended.state is ReleaseState.FAILED:
+        later = f"release {successor.number} of {successor.by}"
+        return replace(ended, reason=f"release {latest.title} was replaced by {later}")
+    return ended
+
+
+def is_cut_short(latest: Release, kind: ReleaseKind) -> bool:
+    """Return whether a new release of some kind would drop what the latest one brings."""
+    if latest.label or latest.state not in OPEN or latest.state is ReleaseState.REVERTING:
+        return False
+    is_carried_on = latest.kind is kind is ReleaseKind.CHANGE  # the app's record has both changes
+    return not (is_carried_on or is_everywhere(latest))
 
 
 def superseded(release: Release) -> Release:

@@ -42,6 +42,7 @@ class RolloutOptions(Struct, frozen=True, kw_only=True):
     commit: str = ""
     has_changes: bool = False
     is_strict: bool = False
+    replaces: int | None = None  # the open release of another caller that it may end
 
 
 class CodeLocation(Struct, frozen=True, kw_only=True):

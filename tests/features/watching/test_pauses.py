@@ -86,7 +86,8 @@ def test_only_the_plain_workers_of_the_queue_and_the_app_get_commands(pods):
     pods.start("other@h", "mail", announcement=Announcement("billing"))
     pods.start("fanout@h", "mail", published_queues=("mail",))
     pods.step()
-    note = pods.pause()
+    note, is_partial = pods.pause()
+    assert is_partial
     assert note.startswith("a@h and earlier@h cannot read the pause")
     assert "fanout@h keeps consuming" in note
     pods.step()
@@ -95,6 +96,27 @@ def test_only_the_plain_workers_of_the_queue_and_the_app_get_commands(pods):
     pods.step()
     assert pods.commands() == [(ADD, "a@h"), (ADD, "earlier@h")]
     assert pods.taken() == set()
+
+
+@pytest.mark.parametrize("announcement", [Announcement(), ATTACHED])
+def test_a_deletion_resumes_no_worker(pods, announcement):
+    pods.start("a@h", "mail", "orders", announcement=announcement)
+    pods.step()
+    assert not pods.pause().is_partial
+    pods.step()
+    with pytest.raises(Conflict, match="a@h would consume from it again"):
+        pods.fleet.service.queue_pauses.delete("shop", "mail", force=True, **CALL)
+    pods.step()
+    assert pods.fleet.records.app("shop").paused_queues == ("mail",)
+    assert (ADD, "a@h") not in pods.commands()
+
+
+def test_a_deletion_says_that_the_queue_will_come_back(pods):
+    done = pods.fleet.service.queue_pauses.delete("shop", "mail", **CALL)
+    assert done.is_partial
+    assert done.note == "The watch declares 'mail' again, because a@h consumes from it."
+    pods.step()
+    assert pods.fleet.records.queue("shop", "mail")
 
 
 def test_a_paused_worker_keeps_its_queues_and_its_group(pods):
@@ -167,7 +189,7 @@ def test_a_silent_worker_gets_its_queue_back_when_it_answers(pods):
 
 def test_a_worker_is_noted_although_the_command_fails(pods):
     pods.ask.side_effect = BrokerUnavailable("The broker is away.")
-    assert "Plain workers miss this change" in pods.pause()
+    assert "Plain workers miss this change" in pods.pause().note
     assert pods.taken() == {"a@h"}
 
 
@@ -203,8 +225,8 @@ def test_a_viewer_causes_no_request_to_the_broker(request):
 def test_the_pause_of_an_app_that_is_not_watched_asks_no_worker(unwatched):
     unwatched.declare("mail")
     unwatched.answers(queues=("mail",), lasting_queues=("mail",))
-    assert unwatched.operator.queue_pauses.pause("shop", "mail") == ""
-    assert unwatched.operator.queue_pauses.resume("shop", "mail") == ""
+    assert unwatched.operator.queue_pauses.pause("shop", "mail") == ("", False)
+    assert unwatched.operator.queue_pauses.resume("shop", "mail") == ("", False)
     assert unwatched.surveys.pings == 0
 
 
@@ -229,7 +251,7 @@ def test_a_worker_that_is_only_heard_gets_no_command_before_its_first_answer(pod
 
 def test_a_worker_keeps_the_queue_if_its_loss_cannot_be_stored(pods):
     stub(pods.fleet.service.queue_pauses._pauses, "note_taken", side_effect=Conflict("No room."))
-    assert "No room." in pods.pause()
+    assert "No room." in pods.pause().note
     assert pods.commands() == []
 
 

@@ -8,7 +8,7 @@ import { count } from "../format.js";
 import { roleRefusal } from "../instances/instance-actions.js";
 import { badge, breakable, failed, iconButton, link } from "../parts.js";
 import { performanceOf } from "../performance/address.js";
-import { pauseText, resumeTask } from "../tasks/task-pauses.js";
+import { mayLimit, pauseText, resumeTask } from "../tasks/task-pauses.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
@@ -37,7 +37,7 @@ export function limitList(/** @type {Context} */ context, app) {
   // The figures are changed in place, so that a button keeps its focus.
   const draw = (/** @type {Schema.LimitReply[]} */ limits) => {
     const shape = limits.map((each) => [each.name, limitText(each), pauseText(each), each.warning]);
-    refill(node, shape, () =>
+    refill(node, [shape, mayLimit(live, app)], () =>
       limits.length
         ? h("ul", { class: "row-list" }, limits.map(row))
         : h("p", { class: "quiet-note" }, "A limit bounds a task over all workers. The app has none."),
@@ -71,18 +71,21 @@ export function limitList(/** @type {Context} */ context, app) {
           : null,
         !limit.is_deleted &&
           !roleRefusal(context.session) && [
-            iconButton(`Edit the limit of ${limit.name}`, "edit", () => edit(limit)),
+            mayLimit(live, app) && iconButton(`Edit the limit of ${limit.name}`, "edit", () => edit(limit.name)),
             iconButton(`Delete the limit of ${limit.name}`, "trash", () => remove(limit)),
           ],
       ),
     );
-  const edit = async (/** @type {Schema.LimitReply} */ limit) => {
-    if (await limitDialog(context, app, limit)) await load();
+  const edit = async (/** @type {string} */ name) => {
+    const read = name ? await api.request("GET", api.path(app, "limits", name)) : null;
+    if (await limitDialog(context, app, read?.data, read?.tag)) await load();
   };
   const remove = async (/** @type {Schema.LimitReply} */ limit) => {
     const isSure = await confirm({
       title: `Delete the limit of ${limit.name}?`,
-      body: h("p", {}, "All tasks that wait for it then run as fast as workers become free."),
+      body: pauseText(limit)
+        ? `The task stays ${pauseText(limit)}. Its other calls, and all after a resume, then run without a limit.`
+        : "All tasks that wait for it then run as fast as workers become free.",
       action: "Delete",
       danger: true,
     });
@@ -98,7 +101,7 @@ export function limitList(/** @type {Context} */ context, app) {
   void load();
   return {
     node,
-    create: () => edit(null),
+    create: () => edit(""),
     close: () => {
       isClosed = true;
       clearTimeout(timer);
@@ -118,7 +121,7 @@ function usageText(/** @type {Schema.LimitReply} */ limit) {
 }
 
 /** Asks for a new limit, or for changes of one. Returns whether it was saved. */
-function limitDialog(/** @type {Context} */ { api }, app, /** @type {Schema.LimitReply} */ limit) {
+function limitDialog(/** @type {Context} */ { api }, app, /** @type {Schema.LimitReply} */ limit, tag) {
   const number = (/** @type {keyof Schema.LimitReply} */ name, label, hint) =>
     field({ name, label, hint, type: "number", value: limit?.[name] ?? "", attributes: { min: 1 } });
   const text = (/** @type {keyof Schema.LimitReply} */ name, label, hint, placeholder) =>
@@ -136,7 +139,7 @@ function limitDialog(/** @type {Context} */ { api }, app, /** @type {Schema.Limi
     const entries = Object.entries(fields).map(([key, each]) => [key, String(each.value() ?? "").trim() || null]);
     const saved = await api.put(api.path(app, "limits", name), {
       body: Object.fromEntries(entries),
-      headers: limit ? {} : { "If-None-Match": "*" },
+      headers: limit ? { "If-Match": tag } : { "If-None-Match": "*" },
     });
     toast(saved.warning || `The limit of ${name} was saved`);
     return true;
@@ -151,7 +154,7 @@ function limitDialog(/** @type {Context} */ { api }, app, /** @type {Schema.Limi
         kind: "primary",
         run: save,
         fields: { name: task, ...fields },
-        taken: "This task already has a limit.",
+        taken: !limit && "This task already has a limit.",
       },
     ],
   }).done;

@@ -2,9 +2,10 @@
 
    deployButton(context, name, { small: true })    opens it, and then shows the app with its releases */
 
-import { check, field, openDialog } from "../widgets/dialog.js";
+import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
 import { roleRefusal } from "../instances/instance-actions.js";
+import { endingText, openRelease } from "./open-release.js";
 import { button, code } from "../parts.js";
 import { toast } from "../toast.js";
 
@@ -67,7 +68,12 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
     const given = Object.values(fields).map((each) => [each.name, String(each.value() || "").trim()]);
     check({ workdir: app.workdir && !fields.workdir.value().trim() && "Enter the directory of the code." });
     const query = Object.fromEntries(given.filter(([parameter, text]) => text !== app[parameter]));
-    const release = await api.post(api.path(name, "releases"), { query, ifMatch: tag });
+    const other = await openRelease(api, name);
+    if (other && !(await mayEnd(other))) return false;
+    const release = await api.post(api.path(name, "releases"), {
+      query: { ...query, replace: other?.number },
+      ifMatch: tag,
+    });
     toast(`Release ${release.number} of ${name} has started`);
     return release;
   };
@@ -102,6 +108,9 @@ async function deploy(/** @type {Context} */ { api, session }, name) {
     ],
   }).done;
 }
+
+const mayEnd = (/** @type {Schema.ReleaseReply} */ release) =>
+  confirm({ title: `End release ${release.number}?`, body: endingText(release), action: "End it", danger: true });
 
 /** A browser cannot ship a project, and a directory of the machines would end the shipping. */
 function shippedNote(name, isAdmin) {

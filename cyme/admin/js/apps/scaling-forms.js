@@ -1,13 +1,13 @@
 /* The dialogs that change the scaling of an app. Each returns true if it has changed something.
 
-   await editPolicy(context, app, policy)
+   await editPolicy(context, app, exists)
    await editGroup(context, app, { queues, own, policy })   own: its policy; without queues, the form asks for them
    await switchScaling(context, app, isToPause)
    await turnOff(context, app, groups) */
 
 import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
-import { plural } from "../format.js";
+import { plural, shortly } from "../format.js";
 import { toast } from "../toast.js";
 
 const PERIODS = [
@@ -18,7 +18,8 @@ const PERIODS = [
 ];
 
 /** Returns the fields of a policy. An empty one shows the value of `usual` that it stands for. */
-function boundsFields(/** @type {Bounds} */ values, /** @type {Bounds} */ usual = {}) {
+function boundsFields(/** @type {Bounds & { until?: string }} */ values, /** @type {Bounds} */ usual = {}) {
+  const periods = values.until ? [[values.until, `Until ${shortly(values.until)}`], ...PERIODS] : PERIODS;
   const number = (/** @type {keyof Bounds} */ name, label, hint) =>
     field({ name, label, type: "number", value: values[name] ?? "", placeholder: String(usual[name] ?? ""), hint });
   const seconds = (value) => (value ? `${value}s` : "");
@@ -37,7 +38,7 @@ function boundsFields(/** @type {Bounds} */ values, /** @type {Bounds} */ usual 
       "Most slots of a worker",
       "Pools grow to this size before Cyme adds workers. Leave it empty to keep the app's concurrency.",
     ),
-    until: field({ name: "until", label: "Applies", type: "select", options: PERIODS }),
+    until: field({ name: "until", label: "Applies", type: "select", options: periods }),
   };
 }
 
@@ -50,12 +51,16 @@ function form(fields) {
   return h("div", { class: "form" }, nodes);
 }
 
-export function editPolicy(/** @type {Context} */ { api }, app, /** @type {Schema.ScalingReply} */ policy) {
-  const fields = boundsFields(policy ?? { wait_under: 30, min: 1 });
+/** A form sends all its fields, so it may replace only the policy that it shows. */
+const condition = (/** @type {{ tag: string }} */ read) => (read ? { "If-Match": read.tag } : { "If-None-Match": "*" });
+
+export async function editPolicy(/** @type {Context} */ { api }, app, /** @type {boolean} */ exists) {
+  const read = exists ? await api.request("GET", api.path(app, "scaling")) : null;
+  const fields = boundsFields(read?.data ?? { wait_under: 30, min: 1 });
   const save = async () => {
     const body = valuesOf(fields);
     check({ max: missingMax(body) });
-    await api.put(api.path(app, "scaling"), { body });
+    await api.put(api.path(app, "scaling"), { body, headers: condition(read) });
     toast(`The scaling of ${app} is set`);
     return true;
   };
@@ -66,7 +71,7 @@ export function editPolicy(/** @type {Context} */ { api }, app, /** @type {Schem
   }).done;
 }
 
-export function editGroup(
+export async function editGroup(
   /** @type {Context} */ { api },
   app,
   /** @type {{ queues: string[], own: Schema.GroupScalingReply, policy: Schema.ScalingReply }} */ {
@@ -75,8 +80,9 @@ export function editGroup(
     policy,
   },
 ) {
-  const given = Object.fromEntries((own?.own ?? []).map((name) => [name, own[name]]));
-  const bounds = boundsFields(given, { wait_under: 30, ...policy, min: Math.min(1, policy?.min ?? 1) });
+  const read = own ? await api.request("GET", api.path(app, "scaling", "queues", queues.join(","))) : null;
+  const given = Object.fromEntries((read?.data.own ?? []).map((name) => [name, read.data[name]]));
+  const bounds = boundsFields({ ...given, until: read?.data.until }, { wait_under: 30, ...policy, min: Math.min(1, policy?.min ?? 1) });
   const hint = "The group is the workers that consume from exactly these queues. Separate them with commas.";
   const named = field({ name: "queues", label: "Queues", required: true, value: queues?.join(",") ?? "", hint });
   const fields = queues ? bounds : { queues: named, ...bounds };
@@ -84,12 +90,12 @@ export function editGroup(
   const save = async () => {
     const body = valuesOf(bounds);
     check({ queues: named.value().trim() ? "" : "Enter a queue.", max: policy ? "" : missingMax(body) });
-    await api.put(path(), { body });
+    await api.put(path(), { body, headers: condition(read) });
     toast(`The scaling of ${named.value()} is set`);
     return true;
   };
   const remove = async () => {
-    await api.delete(path());
+    await api.delete(path(), { headers: condition(read) });
     toast(`${named.value()} ${policy ? "follows the app's policy" : "keeps its present workers"}`);
     return true;
   };
@@ -100,7 +106,13 @@ export function editGroup(
     actions: [
       ...(own ? [{ label: "Delete the policy", run: remove }] : []),
       { label: "Cancel" },
-      { label: "Save", kind: "primary", run: save, fields },
+      {
+        label: "Save",
+        kind: "primary",
+        run: save,
+        fields: queues ? fields : { ...fields, name: named },
+        taken: !queues && "This group already has a policy. Change it in the list.",
+      },
     ],
   }).done;
 }

@@ -38,7 +38,7 @@ export function scalingPanel(/** @type {Context} */ context, app) {
       all = policy ? [policy, ...groups] : groups;
       const isPaused = all[0]?.is_paused;
       refill(actions, [policy, all.length, isPaused], () => [
-        control(policy ? "Change scaling" : "Set up scaling", () => editPolicy(context, app, policy)),
+        control(policy ? "Change scaling" : "Set up scaling", () => editPolicy(context, app, Boolean(policy))),
         all.length > 0 && control(isPaused ? "Resume" : "Pause", () => switchScaling(context, app, !isPaused)),
         all.length > 0 && control("Turn off", () => turnOff(context, app, groups)),
       ]);

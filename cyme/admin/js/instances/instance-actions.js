@@ -25,8 +25,9 @@ export function guarded(session, title = "") {
   return { disabled: Boolean(refusal), title: refusal || title };
 }
 
+/** With If-Match, an instance that another user has deleted is not created again. */
 const put = (/** @type {Schema.InstanceReply} */ row, body) => (/** @type {Api} */ api) =>
-  api.put(pathOf(api, row), { body });
+  api.put(pathOf(api, row), { body, ifMatch: "*" });
 
 /** @type {<const S extends string[]>(api: Api, row: Named, ...more: S) => `/{}/instances/{}/${Joined<S>}`} */
 function pathOf(api, row, ...more) {

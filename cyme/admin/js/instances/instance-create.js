@@ -14,7 +14,8 @@ export async function createInstance(
   /** @type {{ app?: string }} */ { app = "" } = {},
 ) {
   await live.ready;
-  const apps = appNames(live);
+  // The watched app cannot have instances.
+  const apps = appNames(live).filter((each) => each !== session.watches);
   const lead = leadFields(live, session, apps, app);
   const queues = live.queues.ofApp(app || apps[0]).map((row) => row.name);
   const form = new WorkerForm({
@@ -27,10 +28,13 @@ export async function createInstance(
   const inherit = () => void form.inherit(api, live.apps.get(lead.app.value().trim()));
   lead.app.input.addEventListener("input", inherit);
   inherit();
+  // The API creates a missing app, so a slip would start a worker without the code and the broker.
+  const appFault = (home) =>
+    apps.length && !live.apps.get(home) ? `There is no app ${home}. Choose one, or create it under Apps.` : "";
   const create = async () => {
     const [home, name] = [lead.app.value().trim(), lead.name.value().trim()];
     const { values, faults } = form.read();
-    check({ app: nameFault(home), name: name && nameFault(name), ...faults });
+    check({ app: nameFault(home) || appFault(home), name: name && nameFault(name), ...faults });
     const body = { ...values, pinned: lead.pinned.value(), branch: lead.branch.value() || undefined };
     const row = name
       ? // If-None-Match keeps this from changing an existing instance.
@@ -70,7 +74,7 @@ function leadFields(/** @type {Live} */ live, /** @type {Context["session"]} */ 
     label: "App",
     value: app || (apps.length === 1 ? apps[0] : ""),
     required: true,
-    hint: "Choose an existing app, or enter a new name.",
+    hint: apps.length ? "One of the existing apps." : "Cyme creates this first app too, with the default settings.",
     attributes: { list: "known-apps" },
   });
   home.node.append(h("datalist", { id: "known-apps" }, optionNodes(apps)));

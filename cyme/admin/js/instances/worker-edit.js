@@ -10,6 +10,8 @@ import { Problem } from "../api.js";
 import { check, openDialog } from "../widgets/dialog.js";
 import { conflictTable, consequenceList, diffTable } from "../widgets/diff-view.js";
 import { h } from "../dom.js";
+import { endingText, openRelease } from "../apps/open-release.js";
+import { notice } from "../parts.js";
 import { changesBetween, consequences, differences } from "./worker-diff.js";
 import { WorkerForm } from "./worker-form.js";
 
@@ -66,10 +68,15 @@ async function review(/** @type {Edit} */ edit) {
   const diffs = differences(edit.noun, edit.before, values, edit.app);
   edit.note.textContent = diffs.length ? "" : "You have not changed anything.";
   if (!diffs.length) return false;
+  const other = edit.noun === "app" && (await openRelease(edit.api, edit.name));
+  const warning =
+    other &&
+    other.kind !== "change" &&
+    notice({ kind: "warn", title: "A change that restarts workers is a new release", body: endingText(other) });
   const answer = await openDialog({
     title: `Change ${edit.name}?`,
     size: "large",
-    body: [diffTable(diffs), consequenceList(fate(edit, diffs))],
+    body: [diffTable(diffs), consequenceList(fate(edit, diffs)), warning],
     actions: [{ label: "Back" }, { label: "Apply", kind: "primary", run: () => apply(edit, values, diffs) }],
   }).done;
   // The form shows the branch's validation errors at its fields.

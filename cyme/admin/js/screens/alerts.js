@@ -161,6 +161,7 @@ class AlertsScreen {
 
   async #edit(/** @type {Schema.AlertTargetReply} */ before = null) {
     const { api } = this.#context;
+    const format = before?.is_auto === false ? before.format : "auto";
     const fields = {
       url: field({
         name: "url",
@@ -171,7 +172,7 @@ class AlertsScreen {
         hint: "The URL is a secret. The page never shows it again.",
       }),
       name: field({ name: "name", label: "Name", value: before?.name ?? "", hint: "Empty: the host of the URL." }),
-      format: field({ name: "format", label: "Kind of target", type: "select", options: FORMATS }),
+      format: field({ name: "format", label: "Kind of target", type: "select", options: FORMATS, value: format }),
     };
     const save = async () => {
       const url = fields.url.value().trim();
@@ -179,7 +180,9 @@ class AlertsScreen {
         url: !(URL.canParse(url) && /^https?:/i.test(url)) && "Enter a URL that begins with https:// or http://.",
       });
       const name = before?.name ?? (await this.#freeName(fields.name.value().trim(), url));
-      return api.put(api.path(...PATH, name), { body: { url, format: fields.format.value() } });
+      // A kind that the user has not touched stays as it is, also if another user has changed it.
+      const chosen = fields.format.value() === format ? undefined : fields.format.value();
+      return api.put(api.path(...PATH, name), { body: { url, format: chosen } });
     };
     /** @type {Schema.AlertTargetReply} */
     const saved = await openDialog({

@@ -199,6 +199,8 @@ export async function removeQueue(/** @type {Context} */ { api, live }, /** @typ
   const groups = policies.filter((each) => each.queues.includes(name)).map((each) => each.queues.join(","));
   const notes = [
     fallback,
+    live.isPaused({ app, name }) &&
+      "Its pause ends too, unless the application still has the queue. Workers that get it later take its tasks.",
     groups.length > 0 && `The scaling policy of ${formatNames(groups)} is deleted too.`,
     limited,
   ];
@@ -223,8 +225,9 @@ export async function removeQueue(/** @type {Context} */ { api, live }, /** @typ
     typed: consumers.length ? name : "",
   });
   if (!isSure) return false;
-  await api.delete(api.path(app, "queues", name), { query: consumers.length || groups.length ? { force: true } : {} });
+  const query = consumers.length || groups.length ? { force: true } : {};
+  const { note } = await api.delete(api.path(app, "queues", name), { query });
   live.queues.drop(`${app}/${name}`);
-  toast(`The queue ${name} was deleted`);
+  toast(`The queue ${name} was deleted`, { detail: note });
   return true;
 }

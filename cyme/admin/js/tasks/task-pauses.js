@@ -1,5 +1,6 @@
 /* The pause of one task: its dialog, its words, and a notice for each paused task.
 
+   mayLimit(live, app)                          whether the branch accepts a limit or a pause of a task
    await pauseTask(context, { app, name })      -> true if a task was paused
    await resumeTask(context, limit)
    pauseText(limit)                             "paused for tenant=acme", or ""
@@ -13,6 +14,12 @@ import { guarded } from "../instances/instance-actions.js";
 import { button, notice } from "../parts.js";
 import { taskField } from "./task-fields.js";
 import { toast } from "../toast.js";
+
+export function mayLimit(/** @type {Live} */ live, /** @type {string} */ app) {
+  if (live.queues.ofApp(app).some(({ name }) => live.queueUsage(app, name)?.is_relayed)) return false;
+  const workers = live.runningWorkers(app);
+  return live.supervises(app) || !workers.length || workers.some((worker) => worker.abilities.includes("limits"));
+}
 
 export function pauseText(/** @type {Schema.LimitReply} */ { is_paused: isPaused, paused_for: values }) {
   if (isPaused) return "paused";

@@ -20,15 +20,17 @@ const OPTIONS = [
 ];
 
 export async function queueUrl(
-  /** @type {Context} */ { api, live, href },
+  /** @type {Context} */ { api, live, href, session },
   /** @type {{ app?: string, queue?: string }} */ { app: wantedApp = "", queue: wantedQueue = "" } = {},
 ) {
   await live.ready;
-  const apps = appNames(live);
+  // The workers of the watched app lack the task that requests a URL.
+  const apps = appNames(live).filter((each) => each !== session.watches);
   const first =
     live.queues
       .all()
       .map((row) => row.app)
+      .filter((each) => apps.includes(each))
       .sort()[0] ??
     apps[0] ??
     "";

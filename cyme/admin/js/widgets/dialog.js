@@ -7,7 +7,7 @@
        unless that is false. Without run it only closes. Enter in a
        one-line field triggers the primary or danger action.
        A Problem that run throws is shown at the fields that it names, of { [parameter]: field() };
-       taken: the error of the field "name" if that name exists.
+       taken: the error of the field "name" if that name exists. Without it, a failed condition means If-Match.
        done: a promise of what close(value) was given, undefined for Escape.
        once: the content is shown only once, so Escape and backdrop clicks do not close it.
 
@@ -26,7 +26,11 @@ import { fill, h, icon, optionNodes, uniqueId } from "../dom.js";
 import { button, problemBox } from "../parts.js";
 import { toast } from "../toast.js";
 
-const EXISTS = 412;
+const CONDITION_FAILED = 412;
+const CHANGED = {
+  title: "Nothing was saved",
+  detail: "Another user has changed or deleted this since you opened the dialog. Open it again to see that change.",
+};
 
 /**
  * @typedef {{ label: string, kind?: string, run?: Function, disabled?: boolean, fields?: object,
@@ -55,7 +59,9 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
       if (answer !== false && node.open) close(answer);
     } catch (error) {
       if (!node.open) toast.problem(error);
-      else if (error.name !== "AbortError" && !showFaults(error, action)) fill(trouble, problemBox(error));
+      else if (error.name !== "AbortError" && !showFaults(error, action)) {
+        fill(trouble, problemBox(error.status === CONDITION_FAILED ? new Problem(CHANGED) : error));
+      }
     } finally {
       isBusy = false;
       if (busy) setBusy(foot, pressed, false);
@@ -122,7 +128,7 @@ function showFaults(
   /** @type {{ fields?: Record<string, any>, taken?: string }} */ { fields = {}, taken },
 ) {
   /** @type {Schema.ParameterProblem[]} */
-  const faults = status === EXISTS && taken ? [{ parameter: "name", detail: taken }] : errors;
+  const faults = status === CONDITION_FAILED && taken ? [{ parameter: "name", detail: taken }] : errors;
   const faulty = faults.map(({ parameter, detail }) => {
     const target = fields[parameter];
     target?.setFault(detail);

@@ -35,6 +35,7 @@ class TargetStatus(Struct, frozen=True, kw_only=True):
     name: str
     origin: str  # the scheme, host and port of its URL
     format: str
+    is_auto: bool  # whether its URL decides the format
     is_fixed: bool  # whether --alert-url names it
     delivered: int
     waiting: int

@@ -24,6 +24,7 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
+import { mayLimit } from "../../tasks/task-pauses.js";
 import { deployButton } from "../../apps/release-form.js";
 import { releaseList } from "../../apps/release-list.js";
 import { scalingBadge } from "../../instances/scaling.js";
@@ -244,8 +245,7 @@ class AppScreen {
     this.groups.node.hidden = this.isSupervised && !hasOthers;
     this.groups.update();
     this.#drawQueues();
-    const mayLimit = !workers.length || workers.some((worker) => worker.abilities.includes("limits"));
-    this.limitButton.hidden = !this.isSupervised && !mayLimit;
+    this.limitButton.hidden = !mayLimit(live, this.name);
     // The watch would create the app again.
     this.deleteButton.hidden = !this.isSupervised && (hasOthers || this.name === session.watches);
     const signature = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues, row.scaling]);
@@ -429,6 +429,7 @@ class AppScreen {
             : null,
           copies.count === 0 ? null : deletedCopies(copies.count),
         ),
+        h("p", {}, "Its limits, pauses, scaling policies and releases are deleted with it."),
       ),
       action: "Delete",
       danger: true,

@@ -227,7 +227,7 @@ class InstanceScreen {
 
   async #pin() {
     const pinned = !this.row.pinned;
-    const after = await this.context.api.put(this.path, { body: { pinned } });
+    const after = await this.context.api.put(this.path, { body: { pinned }, ifMatch: "*" });
     this.context.live.instances.put(after);
     toast(pinned ? `${this.name} stays on ${after.branch}` : `${this.name} may move to other branches`);
   }

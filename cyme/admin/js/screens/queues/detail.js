@@ -27,7 +27,7 @@ import { loaded, waiting } from "../../widgets/waiting.js";
 import { adderForm, changeConsumer } from "../../instances/consumers.js";
 import { queueCharts } from "./charts.js";
 import { queueContents } from "./contents.js";
-import { pauseNotice, pauseTask, pauseText } from "../../tasks/task-pauses.js";
+import { mayLimit, pauseNotice, pauseTask, pauseText } from "../../tasks/task-pauses.js";
 import { otherConsumers } from "./other-consumers.js";
 import { withAllConsumers, workersOfQueue, workersText } from "../../workers/figures.js";
 import { followWorkers } from "../../workers/follow.js";
@@ -167,6 +167,7 @@ class QueueScreen {
 
   #takeWorkers() {
     if (this.wasSupervised !== this.isSupervised) this.#draw();
+    this.#drawActions();
     this.#drawFigures(this.usage);
     this.#drawConsumers();
   }
@@ -183,9 +184,19 @@ class QueueScreen {
     return this.context.live.isPaused({ app: this.app, name: this.name });
   }
 
+  /** Hides the actions that the branch would refuse. */
+  #drawActions() {
+    const { live } = this.context;
+    const others = this.workers.filter((worker) => !worker.instance && worker.app === this.app);
+    const isHeld = others.some((worker) => worker.abilities.includes("commands") || (this.isPaused && worker.is_attached));
+    this.pause.hidden = this.isPaused;
+    this.pauseTask.hidden = !mayLimit(live, this.app);
+    this.remove.hidden = isHeld || Boolean(live.queues.get(this.key)?.is_own);
+  }
+
   #drawPause() {
     const { isPaused } = this;
-    this.pause.hidden = isPaused;
+    this.#drawActions();
     const body = pauseEffect(this.contents.counts);
     refill(this.panels.paused, [isPaused, body], () =>
       isPaused
@@ -201,9 +212,10 @@ class QueueScreen {
 
   async #setPause(/** @type {"pause" | "resume"} */ verb) {
     const { api } = this.context;
-    /** @type {Schema.Ok} */
-    const { note } = await api.post(`${this.path}${verb}/`);
-    toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`, { detail: note });
+    /** @type {Schema.ConsumersCancelled} */
+    const { note, is_partial: isPartial } = await api.post(`${this.path}${verb}/`);
+    const outcome = `${this.name} is ${verb}d${isPartial ? ", but not for all workers" : ""}`;
+    toast(outcome, { kind: isPartial ? "warn" : "ok", detail: note });
     const isReached = (/** @type {Schema.RunningWorkerReply} */ worker) =>
       worker.instance || worker.is_attached || worker.abilities.includes("commands");
     const nodes = this.workers.filter((worker) => !isReached(worker)).map((worker) => worker.node);
@@ -239,6 +251,17 @@ class QueueScreen {
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause the queue", { icon: "pause", run: () => this.#setPause("pause"), ...guard });
+    this.pauseTask = button("Pause a task", {
+      icon: "pause",
+      run: async () => (await pauseTask(context, { app: this.app })) && this.#refreshTasks(),
+      ...guard,
+    });
+    this.remove = button("Delete", {
+      icon: "trash",
+      kind: "grave",
+      run: async () => (await removeQueue(context, row)) && context.go("queues"),
+      ...guard,
+    });
     this.check = button("Check the queue", { icon: "search", run: () => this.#diagnose() });
     this.wasSupervised = this.isSupervised;
     this.table = workerTable(context, "Workers");
@@ -262,22 +285,13 @@ class QueueScreen {
           this.check,
           this.isSupervised && button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
           this.pause,
-          button("Pause a task", {
-            icon: "pause",
-            run: async () => (await pauseTask(context, { app: this.app })) && this.#refreshTasks(),
-            ...guard,
-          }),
+          this.pauseTask,
           button("Purge", {
             icon: "drain",
             run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
             ...guard,
           }),
-          button("Delete", {
-            icon: "trash",
-            kind: "grave",
-            run: async () => (await removeQueue(context, row)) && context.go("queues"),
-            ...guard,
-          }),
+          this.remove,
         ],
       }),
       statRow(this.figures.slice(0, ABOVE_LISTS)),

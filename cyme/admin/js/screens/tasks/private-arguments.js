@@ -43,6 +43,6 @@ async function record(/** @type {Context} */ { api, live }, app) {
     "search them. It masks the values under keys such as password and token. Leave this off if they contain " +
     "other secrets. No worker restarts.";
   if (!(await confirm({ title: `Record the task arguments of ${app}?`, body, action: "Record arguments" }))) return;
-  live.apps.put(await api.put(api.path(app), { body: { show_arguments: true } }));
+  live.apps.put(await api.put(api.path(app), { body: { show_arguments: true }, ifMatch: "*" }));
   toast(`New tasks of ${app} can be found by their arguments`);
 }
