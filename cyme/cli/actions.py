@@ -127,9 +127,13 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
     if left:
         session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
     if kind is kinds.QUEUES:
-        for group in answer.ended_policies:
-            session.info(f"The scaling policy of the group {group} is deleted with it.")
-    if kind is kinds.QUEUES and (waiting := for_limits(session, app, name)):
+        _report_queue_deletion(session, app, name, answer)
+
+
+def _report_queue_deletion(session: Session, app: str, name: str, answer: OkInfo) -> None:
+    for group in answer.ended_policies:
+        session.info(f"The scaling policy of the group {group} is deleted with it.")
+    if waiting := for_limits(session, app, name):
         session.warn(f"{waiting} Such tasks run when a worker consumes from the queue again.")
     if answer.is_partial:
         raise CommandFailed(f"The queue {name} will come back.", Exit.PARTLY)

@@ -249,17 +249,18 @@ def test_a_release_of_another_user_ends_only_by_its_number(shop):
 
 
 def test_a_change_carries_on_that_of_another_user(shop):
-    shop.ask("PUT", "/shop/", workdir="/srv/43")
-    assert shop.ask("POST", "/shop/releases/", OPERATOR).status_code == 409
-    assert shop.ask("PUT", "/shop/", OPERATOR, pool="threads").status_code == 200
+    shop.ask("PUT", "/shop/", OPERATOR, pool="threads")
+    assert shop.ask("POST", "/shop/releases/").status_code == 409
+    assert shop.ask("PUT", "/shop/", workdir="/srv/43").status_code == 200
     shop.steps()
     instance = shop.get("/instances/w2/")
     assert (instance["workdir"], instance["pool"]) == ("/srv/43", "threads")
 
 
 def test_a_release_that_goes_back_holds_up_nobody(shop):
-    begin(shop)
-    shop.ask("POST", "/shop/rollback/")
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    shop.steps(1)
+    assert shop.ask("POST", "/shop/rollback/").json["state"] == "reverting"
     reply = shop.ask("POST", "/shop/releases/", OPERATOR)
     assert (reply.status_code, reply.json["warnings"]) == (202, [])
 

@@ -138,6 +138,7 @@ def test_a_deploy_asks_before_it_ends_a_release(workshop, open_page, tmp_path):
         press(dialog(page, "End release"), "End it")
         eventually(lambda: len(app.releases.all()) == 2)
         assert "was replaced by release 2" in app.releases.get(1).reason
+        page.watch.allow("reply: GET .*/raced/.*: 404")
         workshop.ask("DELETE", "/raced/?force=true")
 
 

@@ -25,6 +25,11 @@ def test_a_target_is_set_tested_listed_and_deleted(cli, branch, monkeypatch):
         ran = cli("alert-target test ops -o json", code=Exit.FAILED)
         assert json.loads(ran.out)["items"][0]["status"] == 403
         assert cli("alert-target list").lines[1].split()[:3] == ["ops", chat.url, "teams"]
+        monkeypatch.setattr("sys.stdin", io.StringIO(f"{chat.url}/other"))
+        assert "still in the format teams" in cli("alert-target set ops").err
+        monkeypatch.setattr("sys.stdin", io.StringIO(f"{chat.url}/other"))
+        cli("alert-target set ops --format auto")
+        assert cli("alert-target list").lines[1].split()[2] == "json"
         cli("alert-target delete ops")
         assert "sent nowhere" in cli("alert-target list").err
         unknown = cli("alert-target delete ops", code=Exit.NOT_FOUND)

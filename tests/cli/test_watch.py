@@ -368,8 +368,9 @@ def test_a_pause_and_a_limit_name_the_workers_that_they_do_not_reach(branch, url
     cli("create app shop")
     cli("create queue orders -a shop")
     cli("create instance w1 -a shop -q orders")
-    assert "celery@box keeps consuming from orders" in cli("pause orders -a shop").err
-    assert "celery@box ignores the limit" in cli("limit shop.pay -a shop --at-once 1").err
+    assert "celery@box keeps consuming from orders" in cli("pause orders -a shop", code=8).err
+    assert "celery@box ignores the limit" in cli("limit shop.pay -a shop --at-once 1", code=8).err
+    assert "celery@box ignores the pause" in cli("pause task shop.pay -a shop", code=8).err
     assert cli("get workers --queue orders -o name").lines == ["worker/w1", "worker/celery@box"]
 
 
@@ -421,7 +422,7 @@ def test_a_limit_goes_by_what_a_worker_announces(branch, url, cli, app, addition
     branch.surveys.workers = {"pod@a": WorkerProfile(queues=("orders",), announcement=announcement)}
     cli("create app shop")
     cli("create queue orders -a shop")
-    text = " ".join(cli("limit shop.pay -a shop --at-once 1").err.split())
+    text = " ".join(cli("limit shop.pay -a shop --at-once 1", code=8 if warning else 0).err.split())
     assert warning in text
     assert ("ignores" in text) == bool(warning)
 

@@ -337,7 +337,8 @@ def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_reached(
         monkeypatch.setenv("CYME_URL", closed)
         monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
         assert "not reached branch2" in cli("token create ann").err
-        assert "not reached branch2" in cli("token revoke ann --all-branches --yes").err
+        revoked = cli("token revoke ann --all-branches --yes", code=Exit.PARTLY).err
+        assert ("not reached branch2" in revoked, "whole cluster" in revoked) == (True, False)
         assert "check the name" in cli("token revoke anne", code=Exit.NOT_FOUND).err
 
 

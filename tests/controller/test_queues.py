@@ -172,6 +172,28 @@ def test_each_queue_is_paused_by_itself_up_to_a_limit(house, monkeypatch):
     assert (app.paused_queues, app.version) == (("a", "c"), 5)
 
 
+OWN = Declaration(name="mails", exchange="e", exchange_type="direct", routing_key="k")
+
+
+@pytest.mark.parametrize(
+    ("application", "paused", "note"),
+    [
+        (Application(), (), "The pause of 'mails' has ended"),
+        (Application(queues=(OWN,)), ("mails",), "so the queue stays, and stays paused"),
+        (Application(consumed=("mails",)), ("mails",), "stays paused until you resume it"),
+        (None, ("mails",), "stays paused until you resume it"),
+    ],
+)
+def test_a_pause_outlasts_a_deletion_if_the_queue_may(house, application, paused, note):
+    house.admin.apps.put("shop", {"celery_app": "shop"})
+    house.find_application.answer_with(lambda *_: application)
+    house.declare("mails")
+    house.put("w1", queues=["mails"])
+    house.operator.queues.pause("shop", "mails")
+    assert note in house.operator.queues.delete("shop", "mails", force=True).note
+    assert house.records.app("shop").paused_queues == paused
+
+
 def test_queues_are_listed_for_one_app_or_all(house):
     house.declare("mails")
     house.declare("posts", app="blog")

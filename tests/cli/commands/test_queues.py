@@ -82,7 +82,7 @@ def test_a_pause_names_only_the_running_workers_of_its_app(cli, answer):
     rows = [UnmanagedWorkerInfo({**each, "queues": ["orders"]}) for each in workers]
     answer(Client, "unmanaged_workers", rows)
     answer(Queue, "pause", OkInfo({}))
-    assert "-d ours@box' reaches the others" in cli("pause shop orders").err
+    assert "-d ours@box' reaches the others" in cli("pause shop orders", code=8).err
 
 
 def test_a_take_over_names_the_hooks_that_stop(cli, answer):

@@ -102,7 +102,7 @@ def test_only_the_plain_workers_of_the_queue_and_the_app_get_commands(pods):
 def test_a_deletion_resumes_no_worker(pods, announcement):
     pods.start("a@h", "mail", "orders", announcement=announcement)
     pods.step()
-    assert not pods.pause().is_partial
+    pods.pause()
     pods.step()
     with pytest.raises(Conflict, match="a@h would consume from it again"):
         pods.fleet.service.queue_pauses.delete("shop", "mail", force=True, **CALL)
@@ -120,7 +120,7 @@ def test_a_deletion_says_that_the_queue_will_come_back(pods):
 
 
 def test_a_paused_worker_keeps_its_queues_and_its_group(pods):
-    pods.pause()
+    assert not pods.pause().is_partial
     pods.step()
     worker = pods.fleet.listed()["a@h"]
     assert (sorted(worker.queues), worker.group) == (["mail", "orders"], "mail+orders")

@@ -82,7 +82,10 @@ export async function editGroup(
 ) {
   const read = own ? await api.request("GET", api.path(app, "scaling", "queues", queues.join(","))) : null;
   const given = Object.fromEntries((read?.data.own ?? []).map((name) => [name, read.data[name]]));
-  const bounds = boundsFields({ ...given, until: read?.data.until }, { wait_under: 30, ...policy, min: Math.min(1, policy?.min ?? 1) });
+  const bounds = boundsFields(
+    { ...given, until: read?.data.until },
+    { wait_under: 30, ...policy, min: Math.min(1, policy?.min ?? 1) },
+  );
   const hint = "The group is the workers that consume from exactly these queues. Separate them with commas.";
   const named = field({ name: "queues", label: "Queues", required: true, value: queues?.join(",") ?? "", hint });
   const fields = queues ? bounds : { queues: named, ...bounds };

@@ -188,7 +188,9 @@ class QueueScreen {
   #drawActions() {
     const { live } = this.context;
     const others = this.workers.filter((worker) => !worker.instance && worker.app === this.app);
-    const isHeld = others.some((worker) => worker.abilities.includes("commands") || (this.isPaused && worker.is_attached));
+    const isHeld = others.some(
+      (worker) => worker.abilities.includes("commands") || (this.isPaused && worker.is_attached),
+    );
     this.pause.hidden = this.isPaused;
     this.pauseTask.hidden = !mayLimit(live, this.app);
     this.remove.hidden = isHeld || Boolean(live.queues.get(this.key)?.is_own);
