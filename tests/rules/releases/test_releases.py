@@ -115,6 +115,9 @@ def test_a_release_ends_the_one_before_and_starts_from_what_all_ran(fields, ends
     [app] = written or [app]
     assert (app.spec, app.stamp) == (starts_from, new.app_stamp)
     assert releases.superseded(ended) is ended
+    assert releases.is_cut_short(latest, ReleaseKind.DEPLOY) == (ends is FAILED)
+    assert not releases.is_cut_short(latest, ReleaseKind.CHANGE)
+    assert not releases.is_cut_short(ended, ReleaseKind.DEPLOY)
 
 
 def test_a_change_whose_code_does_not_load_stays_in_the_app_until_it_is_taken_back():
