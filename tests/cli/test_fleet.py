@@ -10,6 +10,7 @@ from cyme.application.released import wanted_spec
 from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
 from cyme.errors import Conflict, Remedy, StorageFull
+from cyme.models.releases import RolloutOptions
 from tests.api.branch import ADMIN
 from tests.cli.conftest import put_in_state, shown
 from tests.waiting import eventually
@@ -379,6 +380,15 @@ def test_wait_fails_when_the_release_of_a_change_goes_back(cli, branch, workers,
     branch.service.hosting.release_driver.stop(1.0)
     assert "Release 1 is under way" in cli("set app shop pool=threads").err
     assert "release 1 failed on w1" in cli("wait app shop", code=Exit.FAILED).err
+
+
+def test_a_release_that_ends_another_names_it(cli, branch, workers):
+    branch.service.hosting.release_driver.stop(1.0)
+    branch.admin.hosting.releases.deploy("shop", {}, RolloutOptions())
+    assert "the option --replace 1." in cli("deploy shop --nowait", code=Exit.CONFLICT).err
+    assert "It ends release 1 by" in cli("deploy shop --nowait --replace 1").err
+    assert "It ends release 2 by" in cli("deploy shop --nowait").err
+    assert "The change ends release 3 by" in cli("set app shop pool=threads").err
 
 
 def test_deploy_and_rollback_report_each_step(cli, branch, workers):
