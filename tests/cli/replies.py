@@ -15,7 +15,7 @@ from cyme.client import Instance
 from tests.support import FakeClock
 
 _WAITING_MODULES = (
-    "waiting", "releases", "commands.adopt", "commands.membership", "commands.tasks",
+    "waiting", "releases", "commands.adopt", "commands.membership", "reruns",
     "commands.wait",
 )  # fmt: skip
 
