@@ -328,3 +328,40 @@ def test_a_task_gets_its_own_lines_of_a_log_and_no_others(page):
         assert own([began, "sent id1", "own", ended], records) == [began, "own", "more", ended]
     levels = ['{"level": "error"}', "ts=1 level=warn", "  level=error"]
     assert ask(page, "logs/log-lines", "given.map(m.levelOf)", levels) == ["error", "warning", ""]
+
+
+NUMBERS = '[1234567890123456789,10.0,-0.0,1e100,7,{"a":[-123456789012345678901234567890]}]'
+
+
+def test_a_field_of_json_keeps_its_numbers_and_a_number_is_no_object(page):
+    read = """[Array.isArray, m.isMap].flatMap((isRight) =>
+        given.map((text) => JSON.stringify(m.readJson({ value: () => text }, isRight, "no"))))"""
+    refused = '{"fault":"no"}'
+    got = ask(page, "tasks/task-fields", read, [NUMBERS, "10.0"])
+    assert got == [f'{{"value":{NUMBERS}}}', refused, refused, refused]
+
+
+def test_a_reply_keeps_the_numbers_of_values_and_its_own_figures_stay_numbers(page):
+    body = f'[{{"every":10.0,"args":{NUMBERS},"last":{{"result":2.0,"runtime_s":2.0}}}}]'
+    page.route(
+        "**/a-reply", lambda route: route.fulfill(body=body, content_type="application/json")
+    )
+    got = ask(page, "api", "JSON.stringify(await m.api.get('/a-reply'))")
+    assert got == f'[{{"every":10,"args":{NUMBERS},"last":{{"result":2.0,"runtime_s":2}}}}]'
+
+
+def test_a_result_with_a_status_code_is_shown_whole(page):
+    result = {"state": "SUCCESS", "result": {"status_code": 200, "order": 4711}}
+    assert '"order": 4711' in ask(
+        page, "tasks/task-view", "m.resultView(given).textContent", result
+    )
+
+
+def test_an_old_browser_refuses_the_numbers_that_it_would_change(cluster, open_page):
+    page = open_page(cluster[0], "/admin/about", alone=True)
+    page.add_init_script("delete JSON.rawJSON; delete JSON.isRawJSON")
+    page.reload()
+    read = "given.map((text) => m.readJson({ value: () => text }, Array.isArray, 'no'))"
+    kept, *refused = ask(page, "tasks/task-fields", read, ['[7, "1.0"]', "[10.0]", f"[{2**63}]"])
+    assert kept == {"value": [7, "1.0"]}
+    assert all("This browser may change" in each["fault"] for each in refused)

@@ -7,7 +7,9 @@
                                       -> { status, headers, data, tag }
    api.url(path, query)               the path with its query
    api.path("foo", "queues", name)    "/foo/queues/name/", each segment quoted
+   parseJson(text)                    like JSON.parse, but JSON.stringify writes each number back as it was
 
+   The fields args, kwargs, result and options of a reply are users' values, and are parsed by parseJson.
    An error is a Problem: { status, title, detail, errors: [{ parameter, detail }], state };
    status 0 means that the branch did not answer. Its message is meant for users.
    api.onLoggedOut = () => {}         called when the branch wants a login (401)
@@ -17,6 +19,33 @@
 export const PREFIX = new URL(import.meta.url).pathname.replace(/\/admin\/static\/.*/, "");
 
 const TIMEOUT_MS = 30_000;
+
+const VALUE_FIELDS = ["args", "kwargs", "result", "options"];
+/** Most replies have no value with a number, and a reviver makes parsing several times as slow. */
+const MAY_HAVE_VALUE = new RegExp(`"(${VALUE_FIELDS.join("|")})":\\s*[-\\d[{]`);
+/** Both are missing before Firefox 135 and Safari 18.4. */
+const { rawJSON, isRawJSON = () => false } = /** @type {any} */ (JSON);
+
+export const keepsNumbers = Boolean(rawJSON);
+export const isMap = (value) =>
+  value !== null && typeof value === "object" && !Array.isArray(value) && !isRawJSON(value);
+
+/** A number that JavaScript would write differently, such as 10.0 or an id of 64 bits, becomes raw JSON. */
+export function parseJson(/** @type {string} */ text) {
+  const exact = (_name, value, /** @type {{ source?: string }} */ { source } = {}) =>
+    keepsNumbers && typeof value === "number" && source !== String(value) ? rawJSON(source) : value;
+  return JSON.parse(text, exact);
+}
+
+/** The page calculates with Cyme's own figures, so they become ordinary numbers again. */
+function withPlainFigures(data) {
+  if (isRawJSON(data)) return Number(data.rawJSON);
+  if (data === null || typeof data !== "object") return data;
+  for (const name of Object.keys(data)) {
+    if (!VALUE_FIELDS.includes(name)) data[name] = withPlainFigures(data[name]);
+  }
+  return data;
+}
 
 /** The page's words for each remedy that the branch suggests in the words of the API. */
 const REMEDIES = {
@@ -151,7 +180,9 @@ class Api {
 async function read(/** @type {Response} */ response) {
   if (response.status === 204) return null;
   const type = response.headers.get("Content-Type") ?? "";
-  return type.includes("json") ? response.json() : response.text();
+  const text = await response.text();
+  if (!type.includes("json")) return text;
+  return MAY_HAVE_VALUE.test(text) ? withPlainFigures(parseJson(text)) : JSON.parse(text);
 }
 
 async function problemOf(/** @type {Response} */ response) {

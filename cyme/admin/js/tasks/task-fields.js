@@ -4,12 +4,19 @@
    await task.suggest(api, app)
    const fields = argumentFields({ args: [7], kwargs: {} })
    readArguments(fields)                        { values, faults }, by parameter
-   readJson(field, isRight, "A JSON list.")     { value, fault }: both undefined for an empty field */
+   readJson(field, isRight, "A JSON list.")     { value, fault }: both undefined for an empty field
 
+   A value keeps its numbers as they were typed. Write and compare it with JSON.stringify. */
+
+import { isMap, keepsNumbers, parseJson } from "../api.js";
 import { field } from "../widgets/dialog.js";
 import { fill, h, optionNodes, uniqueId } from "../dom.js";
 
-export const isMap = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
+export { isMap };
+
+const FRAGILE_NUMBER = /\d{16}|\d[.e]|-0/i;
+const STRING = /"(?:\\.|[^"\\])*"/g;
+const OLD_BROWSER = "This browser may change such numbers. Use a newer one, or the command.";
 
 /** @type {[name: string, isRight: (value: any) => boolean, words: string][]} */
 const KINDS = [
@@ -67,8 +74,9 @@ export function readArguments(fields) {
 export function readJson(control, isRight, words) {
   const text = control.value().trim();
   if (!text) return {};
+  if (!keepsNumbers && FRAGILE_NUMBER.test(text.replace(STRING, ""))) return { fault: OLD_BROWSER };
   try {
-    const value = JSON.parse(text);
+    const value = parseJson(text);
     return isRight(value) ? { value } : { fault: words };
   } catch {
     return { fault: words };

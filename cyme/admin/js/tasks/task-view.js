@@ -1,11 +1,13 @@
 /* Shows the state and the result of a task. */
 
+import { isMap, parseJson } from "../api.js";
 import { h } from "../dom.js";
 import { count, millis } from "../format.js";
 import { badge, code } from "../parts.js";
 import { tracebackView } from "./traceback.js";
 
 const TEXT_CHARS_MAX = 200_000;
+const RESPONSE_FIELDS = ["status_code", "url", "headers", "content"];
 
 /** The states of Celery and of its events, as one word and its tone. */
 const STATES = {
@@ -68,8 +70,9 @@ export function resultView(/** @type {Schema.TaskResultReply} */ { state, result
   return h("div", { class: "task-result" }, codeBlock("Value", pretty(result)));
 }
 
+/** Other tasks return a status_code too, and the view of a response would hide the rest of their value. */
 function isResponse(result) {
-  return result !== null && typeof result === "object" && "status_code" in result;
+  return isMap(result) && RESPONSE_FIELDS.every((name) => name in result);
 }
 
 export function failureView(result, traceback) {
@@ -147,7 +150,7 @@ function prettyText(text, headers = {}) {
   const type = Object.entries(headers).find(([name]) => name.toLowerCase() === "content-type")?.[1];
   if (!/json/.test(String(type ?? "")) && !/^\s*[[{]/.test(text)) return text;
   try {
-    return JSON.stringify(JSON.parse(text), null, 2);
+    return JSON.stringify(parseJson(text), null, 2);
   } catch {
     return text;
   }
