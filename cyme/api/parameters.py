@@ -7,6 +7,7 @@ collected, so that the caller learns of them in one response.
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterable, Mapping
 from functools import cached_property
@@ -34,8 +35,11 @@ PARAMETERS_MAX = 200
 _DEPTH_MAX = 32
 _NAME_CHARS_MAX = 64
 
-#: A zero byte, and one half of a surrogate pair, which JSON can escape and no encoding can write.
-_UNWRITABLE = re.compile("[\0\ud800-\udfff]")
+#: One half of a surrogate pair, which JSON can escape and no encoding can write.
+_SURROGATE = re.compile("[\ud800-\udfff]")
+
+#: The arguments of a task are stored and sent as JSON, so they may have a zero byte.
+_ARGUMENTS = frozenset({"args", "kwargs"})
 
 #: The end of a timestamp whose ``+`` was not escaped in a query, and so became a space.
 _PLUS_LOST = re.compile(r"(:\d\d(?:\.\d+)?) (\d\d:?\d\d)\Z", re.ASCII)
@@ -144,7 +148,7 @@ class Rule:
             if isinstance(value, str) and value.strip() not in {"", value}:
                 return self.convert(value.strip())  # such as a line ending from a Windows file
             raise _Wrong(f"must be {self.wanted}") from None
-        _check_whole(box.value)
+        _check_whole(box.value, takes_zero=self.name in _ARGUMENTS)
         return box.value
 
     def _from_text(self, text: str) -> object:
@@ -277,19 +281,22 @@ def _description(of: Any) -> str:
     )
 
 
-def _check_whole(value: object, depth: int = 0) -> None:
+def _check_whole(value: object, depth: int = 0, *, takes_zero: bool) -> None:
     """Check that the value can be stored, read by others and handed to a process."""
     if depth > _DEPTH_MAX:
         raise _Wrong(f"is nested deeper than {_DEPTH_MAX} levels")
     match value:
-        case str():
-            if _UNWRITABLE.search(value):
-                raise _Wrong("contains a zero byte or an unpaired surrogate")
+        case str() if _SURROGATE.search(value):
+            raise _Wrong("contains an unpaired surrogate, which is no character")
+        case str() if "\0" in value and not takes_zero:
+            raise _Wrong("contains a zero byte")
+        case float() if not math.isfinite(value):
+            raise _Wrong("contains a number that is too large for a float")
         case Mapping():
             for item in (*value, *value.values()):
-                _check_whole(item, depth + 1)
+                _check_whole(item, depth + 1, takes_zero=takes_zero)
         case list() | tuple():
             for item in value:
-                _check_whole(item, depth + 1)
+                _check_whole(item, depth + 1, takes_zero=takes_zero)
         case msgspec.Struct():
-            _check_whole(msgspec.structs.asdict(value), depth)
+            _check_whole(msgspec.structs.asdict(value), depth, takes_zero=takes_zero)

@@ -132,11 +132,18 @@ def _set_member(
 def json_or_text(text: str) -> Any:
     """Parse a text as JSON, or return it unchanged. NaN and Infinity are not JSON."""
     try:
-        value = json.loads(text)
+        value = json.loads(text, parse_int=_whole_number)
         json.dumps(value, allow_nan=False)
     except ValueError:
         return text
     return value
+
+
+def _whole_number(digits: str) -> int:
+    try:
+        return int(digits)
+    except ValueError:
+        raise BadUsage(f"A number has {len(digits)} digits, which Python does not read.") from None
 
 
 def _value(name: str, text: str) -> Any:

@@ -203,7 +203,7 @@ class Order(msgspec.Struct):
     [
         ("size", "huge", "must be one of small, large"),
         ("count", "many", "must be a number"),
-        ("part", {"text": "a\0"}, "contains a zero byte or an unpaired surrogate"),
+        ("part", {"text": "a\0"}, "contains a zero byte"),
         ("zzz", "1", "is not known; use one of count, part, size"),
     ],
 )

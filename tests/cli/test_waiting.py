@@ -172,7 +172,7 @@ def test_a_queued_url_is_a_task_whose_answer_can_be_waited_for(cli, branch):
     for part in ("http://t/x?a=1&b=%20", "application/json", "'POST'", "expires_s=600.0",
                  "countdown_s=60.0", "priority=3"):  # fmt: skip
         assert part in sent
-    answer = {"status_code": 201, "url": "http://t/", "content": "made\x1b[2J"}
+    answer = {"status_code": 201, "url": "http://t/", "headers": {}, "content": "made\x1b[2J"}
     branch.tasks.outcomes[task] = TaskOutcome(state=TaskState.SUCCESS, result=answer)
     ran = cli("wait", "task", task, "-a", "shop")
     assert (ran.out, ran.err) == ("made\\x1b[2J\n", "201 http://t/\n")

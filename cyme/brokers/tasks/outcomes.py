@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 
 from cyme.models.tasks import TaskOutcome, TaskState
@@ -26,16 +27,18 @@ UNREADABLE_PAYLOAD = b"null"
 _STATES = frozenset(TaskState) - {TaskState.REJECTED, TaskState.LOST, TaskState.UNKNOWN}
 _WITH_EXCEPTION = frozenset({TaskState.FAILURE, TaskState.RETRY, TaskState.REVOKED})
 _SURROGATE = b"\\ud"
+_LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 def outcome_of(payload: bytes) -> TaskOutcome:
     """Parse a task's JSON from a result backend. Returns ``UNREADABLE`` for anything else."""
     try:
-        meta = json.loads(payload, object_hook=_plain)
+        # A reply would have null for NaN and Infinity, so they become texts.
+        meta = json.loads(payload, object_hook=_plain, parse_constant=str)
         if _SURROGATE in payload.lower():
-            # A lone surrogate cannot be encoded as UTF-8, so a reply could not contain it.
-            text = json.dumps(meta, ensure_ascii=False).encode(errors="replace")
-            meta = json.loads(text)
+            # A lone surrogate cannot be encoded as UTF-8, so a reply has its escape as text.
+            text = json.dumps(meta, ensure_ascii=False)
+            meta = json.loads(_LONE_SURROGATE.sub(lambda it: rf"\\u{ord(it[0]):x}", text))
     except (ValueError, RecursionError):
         return UNREADABLE
     if not isinstance(meta, dict) or not isinstance(meta.get("status"), str):

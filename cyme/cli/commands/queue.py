@@ -207,9 +207,9 @@ def _why_pending(task: Task, state: str, timeout_s: float) -> str:
 
 def _lines(session: Session, value: Any) -> Iterator[str]:
     """Yield a task's result. For a URL task, yield the response body."""
-    if isinstance(value, dict) and "status_code" in value:
-        session.info(f"{value['status_code']} {value.get('url', '')}")
-        value = str(value.get("content", ""))
+    if isinstance(value, dict) and value.keys() >= {"status_code", "url", "headers", "content"}:
+        session.info(f"{value['status_code']} {value['url']}")
+        value = str(value["content"])
     if isinstance(value, str):
         yield from map(one_line, value.split("\n"))
     else:

@@ -365,7 +365,8 @@ class _Reader:
         text = _REFERENCE.sub(
             lambda match: "$" if match[1] else self._environ[match[2] or match[3]], value
         )
-        if _UNWRITABLE.search(text):
+        is_argument = key.partition(".")[0] in {"args", "kwargs"}  # JSON escapes a zero byte
+        if _UNWRITABLE.search(text.replace("\0", "") if is_argument else text):
             self._fault(table, key, "contains a zero byte, or a variable that is not UTF-8 text")
             return None
         return text

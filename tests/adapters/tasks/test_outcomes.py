@@ -42,9 +42,14 @@ def test_a_state_of_the_users_making_is_one_of_a_running_task():
     assert (outcome.state, outcome.result) == (TaskState.STARTED, {"done": 5})
 
 
-def test_half_a_character_is_replaced_so_that_a_reply_can_hold_it():
+def test_half_a_character_is_escaped_so_that_a_reply_can_hold_it():
     outcome = outcome_of(payload("SUCCESS", ["\ud800", "\U0001f600"]))
-    assert outcome.result == ["?", "\U0001f600"]
+    assert outcome.result == ["\\ud800", "\U0001f600"]
+
+
+def test_a_float_that_json_lacks_is_named():
+    outcome = outcome_of(payload("SUCCESS", [float("nan"), float("-inf")]))
+    assert outcome.result == ["NaN", "-Infinity"]
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,14 @@ real = st.floats(-1e15, 1e15)
 keys = texts | texts.map("${}".format) | st.just("$Broker")
 brokers = st.builds(Broker, texts)
 json_like: st.SearchStrategy[object] = st.recursive(
-    st.none() | st.booleans() | whole | real | texts | st.binary(max_size=9) | brokers,
+    st.none()
+    | st.booleans()
+    | whole
+    | st.integers(-(2**200), 2**200)
+    | real
+    | texts
+    | st.binary(max_size=9)
+    | brokers,
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(keys, inner, max_size=3),
     max_leaves=10,
 )
@@ -294,11 +301,9 @@ def test_a_value_has_room_in_a_message():
         [0] * (MEMBERS_MAX + 1),
         dict.fromkeys(map(str, range(MEMBERS_MAX + 1))),
         [[0] * 9_000] * (ELEMENTS_MAX // 9_000 + 1),
-        2**64,
-        [-(2**63) - 1],
         [Caller(Role.ADMIN, "x" * VALUE_BYTES_MAX)],
     ],
-    ids=["deep", "very deep", "list", "map", "elements", "number", "low number", "text"],
+    ids=["deep", "very deep", "list", "map", "elements", "text"],
 )
 def test_what_nobody_would_take_is_not_encoded(value):
     with pytest.raises(TooLarge):

@@ -7,6 +7,7 @@ MessagePack. A map whose only key begins with a single ``$`` is a tagged value:
   class. Unknown fields are ignored, and missing fields take their defaults.
 * ``{"$App": [value]}``: a record, with the field order and the limits of the wire format.
 * ``{"$Keep": value}``: a member of an enumeration that is not based on ``str`` or ``int``.
+* ``{"$int": "-1ff"}``: an integer of more than 64 bits in JSON-like data, in hexadecimal digits.
 
 A value of the type ``object`` is JSON-like data that may also contain a ``Broker``. An ordinary key
 that begins with ``$`` is escaped with a second ``$``.
@@ -63,6 +64,7 @@ VALUE_BYTES_MAX = 768 * 1024
 #: The prefix of the key of a tagged value.
 _TAG = "$"
 _BROKER = _TAG + Broker.__name__
+_LARGE_INTEGER = _TAG + int.__name__
 
 #: The old names of renamed classes, which Cyme 0.7 expects.
 _NAMES = {
@@ -141,7 +143,7 @@ def _plain(value: object, depth: int) -> object:
         case Enum():
             return value.value if isinstance(value, str | int) else {_tag(type(value)): value.value}
         case int() if not -(2**63) <= value < 2**64:
-            raise TooLarge("An integer of more than 64 bits cannot be sent to another branch.")
+            return {_LARGE_INTEGER: f"{value:x}"}
         case None | bool() | int() | float() | str() | bytes():
             return value
         case Mapping():
@@ -228,6 +230,9 @@ def _anything(value: object) -> object:
         return value
     if value.keys() == {_BROKER}:
         return _reader_of(Broker)(value)
+    if value.keys() == {_LARGE_INTEGER}:
+        with suppress(TypeError, ValueError):  # then it is refused as an unknown tag
+            return int(value[_LARGE_INTEGER], 16)
     return {key: _anything(item) for key, item in untagged(value).items()}
 
 
