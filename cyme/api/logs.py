@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
 from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.errors import NotFound
 from cyme.features.logs.use_cases import LogReading
 from cyme.http.requests import MUST_END
 from cyme.models.access import Clearance, Role
-from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
-from cyme.text.masking import masked_text
+from cyme.models.worker_log import LINES_MAX, LogCounts, LogCursor, LogMasks, LogPosition, LogSearch
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
 
@@ -34,28 +31,55 @@ Cursor = Annotated[
 ]
 
 
+Search = Annotated[
+    str,
+    msgspec.Meta(
+        pattern=r"^[^\x00-\x08\x0a-\x1f]+$",
+        max_length=200,
+        description="a text in one line, or a /pattern/, of at most 200 characters",
+    ),
+]
+
+
 class LogParameters(msgspec.Struct, kw_only=True):
-    """The lines of a log to return, and whether to follow new lines."""
+    """The lines of a log to return, and whether to follow new lines.
+
+    ``q`` and ``level`` search all lines ``since`` a time. ``lines`` then counts the found ones.
+    """
 
     lines: Annotated[int, whole(0, LINES_MAX)] | None = None
     since: Since | None = None
     follow: Flag = False
+    q: Search | None = None
+    level: Literal["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"] | None = None
 
 
 class ChunkParameters(msgspec.Struct, kw_only=True):
-    """The start of a chunk: after ``cursor``, or else as ``lines`` and ``since`` select."""
+    """The start of a chunk: after ``cursor``, or else as ``lines`` and ``since`` select.
+
+    ``q`` searches. ``context`` returns the other lines too, and ``marks`` puts U+001F around each
+    match. ``counts`` counts the lines also without ``q``.
+    """
 
     lines: Annotated[int, whole(0, LINES_MAX)] | None = None
     since: Since | None = None
     cursor: Cursor | None = None
+    q: Search | None = None
+    context: Flag = False
+    marks: Flag = False
+    counts: Flag = False
 
 
 class ChunkReply(msgspec.Struct, frozen=True):
-    """Whole lines of a log. ``has_more`` is true if more lines already follow the cursor."""
+    """Whole lines of a log. ``has_more`` is true if more lines already follow the cursor.
+
+    Only a search has ``counts``. They cover the lines up to the cursor.
+    """
 
     text: str
     cursor: str
     has_more: bool
+    counts: LogCounts | None
 
 
 class TaskLogReply(msgspec.Struct, frozen=True):
@@ -84,16 +108,18 @@ class LogsResource(Resource):
             return
         lines = req.given.get("lines")
         since = req.given.get("since")
+        search = _search_of(req)
         reading = self._service.logs.open(
             name,
             app,
             lines=LINES if lines is None and since is None else lines,
             since=moment_meant(since, self._service.events.now()),
             follow=req.given["follow"],
+            search=search,
         )
         must_end: Callable[[], bool] = req.env.get(MUST_END, bool)
         is_welcome = still_welcome(req)
-        shown = self._shown(req, name)
+        shown = self._shown(req, name, search)
         req.resp.stream = _LogStream(reading, shown, lambda: must_end() or not is_welcome())
 
     @operation(
@@ -103,14 +129,16 @@ class LogsResource(Resource):
     )
     def read_chunk(self, req: ApiRequest, name: str) -> ChunkReply:
         lines, since, cursor = (req.given.get(each) for each in ("lines", "since", "cursor"))
+        search = _search_of(req)
         chunk = self._service.logs.chunk(
             name,
             lines=LINES if lines is None and since is None else lines,
             since=moment_meant(since, self._service.events.now()),
             cursor=None if cursor is None else _cursor_of(cursor),
+            search=search,
         )
-        text = self._shown(req, name)(chunk.text).decode()
-        return ChunkReply(text, _text_of(chunk.cursor), chunk.has_more)
+        text = self._shown(req, name, search)(chunk.text).decode()
+        return ChunkReply(text, _text_of(chunk.cursor), chunk.has_more, chunk.counts)
 
     @operation("Read what a task wrote to a log", "GET /instances/{name}/log/tasks/{task}")
     def read_of_task(self, req: ApiRequest, name: str, task: str) -> TaskLogReply:
@@ -118,28 +146,30 @@ class LogsResource(Resource):
         shown = self._shown(req, name)
         return TaskLogReply([shown(each.encode()).decode() for each in records])
 
-    def _shown(self, req: ApiRequest, name: str) -> Callable[[bytes], bytes]:
-        if req.caller.clearance is Clearance.ALL:
-            return bytes
-        masked = self._masking(name)
-        if req.caller.role >= Role.OPERATOR:
-            return masked
-        instance = self._service.find.instance(name)
-        gate = self._service.telemetry.values.mask_of(instance.app, name)
-        return lambda lines: gate.opened_log(masked(lines).decode()).encode()
+    def _shown(
+        self, req: ApiRequest, name: str, search: LogSearch | None = None
+    ) -> Callable[[bytes], bytes]:
+        """The lines of a search have their masks already."""
+        return bytes if search else self._service.logs.masking(name, _masks_of(req))
 
-    def _masking(self, name: str) -> Callable[[bytes], bytes]:
-        """Return a function that masks the secrets of an instance in lines of its log."""
-        find = self._service.find
-        secrets: set[str] = set()
 
-        def masked(lines: bytes) -> bytes:
-            # The secrets may change, and the instance may be deleted, while its log is followed.
-            with suppress(NotFound):
-                secrets.update(find.secrets_of_worker(find.instance(name)))
-            return masked_text(lines.decode(errors="replace"), secrets).encode()
+def _masks_of(req: ApiRequest) -> LogMasks:
+    if req.caller.clearance is Clearance.ALL:
+        return LogMasks.NONE
+    return LogMasks.SECRETS if req.caller.role >= Role.OPERATOR else LogMasks.VALUES
 
-        return masked
+
+def _search_of(req: ApiRequest) -> LogSearch | None:
+    given = req.given
+    if not (given.get("q") or given.get("level") or given.get("counts")):
+        return None
+    return LogSearch(
+        masks=_masks_of(req),
+        text=given.get("q") or "",
+        level=given.get("level") or "",
+        has_context=given.get("context", False),
+        has_marks=given.get("marks", False),
+    )
 
 
 def _text_of(cursor: LogCursor) -> str:

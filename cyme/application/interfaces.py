@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 from cyme.application.locations import Links
@@ -39,6 +40,15 @@ class WorkerLogs(Protocol):
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         """Return whether there is more to read after a position; cheap, and may be wrong."""
+
+    def marking(
+        self, pattern: str, *, ignores_case: bool
+    ) -> AbstractContextManager[Callable[[str], str]]:
+        """Yield a function that puts ``MARK`` around each match in whole lines.
+
+        Raises:
+            InvalidRequest: The pattern is not valid, or takes too long.
+        """
 
 
 class Machine(Protocol):

@@ -6,7 +6,8 @@ with an answer here can occur.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 from msgspec import Struct
@@ -171,6 +172,11 @@ class OwnWorkersCircle(Circle[OwnWorkers]):
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         return self._part.logs.has_more(instance, position)
+
+    def marking(
+        self, pattern: str, *, ignores_case: bool
+    ) -> AbstractContextManager[Callable[[str], str]]:
+        return self._part.logs.marking(pattern, ignores_case=ignores_case)
 
     def read_stacks(self, pid: int, timeout_s: float) -> tuple[Thread, ...]:
         return self._part.read_stacks(pid, timeout_s)

@@ -133,19 +133,38 @@ class Instance(RunsWorkers):
         """Return the same events as ``events``, as the branch sends them."""
         return self._calls.read_all(EventInfo, "GET", self._verb("events"))
 
-    def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
+    def log(
+        self,
+        lines: int = 100,
+        *,
+        since: float | datetime | str | None = None,
+        text: str | None = None,
+        level: str | None = None,
+    ) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
 
-        ``since`` is a moment, or a number of seconds ago.
+        With ``text`` or ``level``, the branch searches the whole period, and returns the last
+        ``lines`` that it finds.
+
+        Args:
+            lines: How many of the last lines to return.
+            since: A moment, or a number of seconds ago.
+            text: Only lines with this text in any case, or with this ``/pattern/``.
+            level: Only records of this level and higher ones, such as ``ERROR``.
         """
-        query = {"lines": lines, "since": since}
+        query = {"lines": lines, "since": since, "q": text, "level": level}
         return self._calls.ask("GET", self._verb("log"), query=query).body.decode(errors="replace")
 
     def follow_log(
-        self, lines: int = 10, *, since: float | datetime | str | None = None
+        self,
+        lines: int = 10,
+        *,
+        since: float | datetime | str | None = None,
+        text: str | None = None,
+        level: str | None = None,
     ) -> LogStream:
         """Return the lines of its worker's log as they are written; close it when done."""
-        query = {"lines": lines, "since": since, "follow": 1}
+        query = {"lines": lines, "since": since, "follow": 1, "q": text, "level": level}
         headers = {"Accept": "text/plain"}
         return LogStream(self._calls.open(self._verb("log"), query=query, headers=headers))
 

@@ -7,6 +7,8 @@ identifies a file by its inode and its first bytes, because rotation changes its
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from msgspec import Struct
 
 #: Maximum number of earlier lines that are shown.
@@ -17,6 +19,9 @@ PIECE_BYTES_MAX = 64 * 1024
 
 #: A line is truncated after this many bytes.
 LINE_BYTES_MAX = 16 * 1024
+
+#: Stands before and after a match. No line has it, because control characters are escaped.
+MARK = "\x1f"
 
 
 class LogPosition(Struct, frozen=True, kw_only=True):
@@ -38,6 +43,47 @@ class LogPiece(Struct, frozen=True, kw_only=True):
     lost: bool = False  # whether lines before this piece were rotated away unread
 
 
+class LogMasks(StrEnum):
+    """What a reader does not see of a log."""
+
+    NONE = "none"
+    SECRETS = "secrets"  # those of the app and the instance
+    VALUES = "values"  # also what the app masks in the values of its tasks
+
+
+class LogSearch(Struct, frozen=True, kw_only=True):
+    """The lines that a reader wants."""
+
+    masks: LogMasks
+    text: str = ""  # in any case, or a pattern between slashes; all lines match an empty one
+    level: str = ""  # the lowest one
+    has_context: bool = False  # whether the lines without the text are wanted too
+    has_marks: bool = False
+
+
+class LogCounts(Struct, frozen=True, kw_only=True):
+    """How many ``lines`` were searched, are ``matching``, and are ``left_out`` as too early."""
+
+    lines: int = 0
+    matching: int = 0
+    left_out: int = 0
+
+    def __add__(self, other: LogCounts) -> LogCounts:
+        return LogCounts(
+            lines=self.lines + other.lines,
+            matching=self.matching + other.matching,
+            left_out=self.left_out + other.left_out,
+        )
+
+
+class LogFindings(Struct, frozen=True, kw_only=True):
+    """What a search has found up to the position of its piece."""
+
+    piece: LogPiece
+    counts: LogCounts
+    level: int | None  # of the record at that position, if the search has a level and knows it
+
+
 class LogCursor(Struct, frozen=True, kw_only=True):
     """Where a client that polls a log continues."""
 
@@ -52,6 +98,7 @@ class LogChunk(Struct, frozen=True, kw_only=True):
     text: bytes
     cursor: LogCursor
     has_more: bool
+    counts: LogCounts | None = None  # only a search counts
 
 
 NO_LOG = LogPiece(text=b"", position=None)

@@ -34,7 +34,7 @@ class ReportingArea:
         supervisor = parts.supervisor
         self.events = Events(context, core.feed)
         self.audit = Audit(context, AuditFile(Path(parts.records.branch_dir, AUDIT_FILE)))
-        self.logs = Logs(context, parts.log_files)
+        self.logs = Logs(context, parts.log_files, telemetry)
         self.task_reports = TaskReports(context, telemetry)
         self.task_charts = TaskCharts(context, core.feed, telemetry)
         self.task_sorting = TaskSorting(context, self.task_reports, telemetry)

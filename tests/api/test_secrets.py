@@ -78,6 +78,14 @@ def test_a_token_shows_the_secrets_on_an_open_branch(branch):
     assert chunk["text"].endswith(f"key {MASK} refused\n")
 
 
+@pytest.mark.parametrize("path", ["/instances/w1/log/", "/instances/w1/log/chunk/"])
+def test_a_viewer_cannot_search_a_log_for_a_secret(branch, path):
+    branch.logs.write("w1", "key hush-api-key refused")
+    assert "refused" in branch.client.get(f"{path}?q=hush-a", headers=OPERATOR).text
+    assert "refused" not in branch.client.get(f"{path}?q=hush-a", headers=VIEWER).text
+    assert f"key {MASK} refused" in branch.client.get(f"{path}?q=refused", headers=VIEWER).text
+
+
 def test_a_viewer_reads_a_log_with_the_masks_of_tasks(branch):
     error = "KeyError: no account has {0}\nOSError: refused for {{'id': 7, 'password': '{0}'}}\n"
     branch.logs.write("w1", *error.format("hush-of-ann").splitlines())

@@ -1,6 +1,7 @@
 """The screen of logs: followed, paused, searched, kept within bounds."""
 
 import re
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -43,13 +44,12 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
 
     find = page.get_by_role("searchbox", name="Find in the log")
     find.fill("/(received/")
-    expect(page.get_by_text("The pattern is not valid")).to_be_visible()
+    expect(page.get_by_text("The search is not a valid pattern")).to_be_visible()
     find.fill("/ received$/")
-    page.get_by_label("Only lines that match").check()
     expect(page.locator(".log-line")).to_have_count(4)
     expect(page.locator(".log-line mark").first).to_have_text(" received")
     expect(page.locator(".log-status")).to_contain_text("4 of ")
-    expect(page).to_have_url(re.compile(r"only=1"))
+    expect(page).to_have_url(re.compile(r"q="))
     page.reload()
     expect(page.locator(".log-line")).to_have_count(4)
 
@@ -58,7 +58,7 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     kept = Path(download.value.path()).read_text()
     assert download.value.suggested_filename == "writer.log"
     assert uuid in kept
-    assert "ready." in kept
+    assert "ready." not in kept
 
     page.get_by_label("Only lines that match").uncheck()
     find.fill("")
@@ -70,6 +70,35 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     expect(view.get_by_text("succeeded")).to_have_count(4)
     press(page, "Clear")
     expect(page.locator(".log-line")).to_have_count(0)
+
+
+@pytest.mark.long
+def test_a_search_covers_the_period_and_counts_its_lines(workshop, open_page):
+    workshop.put("/annals/instances/scribe/", is_enabled=False)
+    line = "[{:%Y-%m-%d %H:%M:%S},000: INFO/MainProcess] {}\n".format
+    now = datetime.now(UTC)
+    log = workshop.workers_directory / "scribe" / "worker.log"
+    log.parent.mkdir(parents=True, exist_ok=True)
+    log.write_text(
+        line(now - timedelta(hours=2), "order 4711 is too old") * 9
+        + line(now - timedelta(minutes=11), "Order 4711 \U0001f680 refused") * 6
+        + line(now, "all is well") * 12_694
+    )
+    page = open_page(workshop, "/admin/logs?instance=scribe&since=3600")
+    status = page.locator(".log-status")
+    expect(status).to_contain_text("12,700 lines · 12,200 older lines not shown")
+    find = page.get_by_role("searchbox", name="Find in the log")
+    find.fill("order 4711")
+    expect(status).to_have_text("Following 1 log · 6 of 12,700 lines match")
+    expect(page.locator(".log-line mark")).to_have_text(["Order 4711"] * 6)
+    with log.open("a") as file:
+        file.write(line(now, "order 4711 again") + line(now, "all is well"))
+    expect(status).to_contain_text("7 of 12,702 lines match")
+    page.get_by_role("combobox", name="Show").select_option("")
+    expect(status).to_contain_text("16 of 12,711 lines match")
+    page.get_by_label("Only lines that match").uncheck()
+    expect(status).to_contain_text("16 of 12,711 lines match · 12,211 older lines not shown")
+    expect(page.locator(".log-line mark")).to_have_count(1)
 
 
 #: Has the reply to some requests come late, as from a branch with much to do.
@@ -140,9 +169,8 @@ def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(worksho
     workshop.put("/sleepy/instances/sloth/", pool="threads")
     workshop.running("sleepy", "sloth")
     page = open_page(workshop, "/admin/logs?instance=sloth&q=/^(.%2B)%2B~$/&only=1")
-    fault = page.get_by_text("This pattern takes too long")
+    fault = page.get_by_text("a pattern that takes too long")
     expect(fault).to_be_visible()
-    expect(page.get_by_role("log")).to_contain_text("ready.")
     find = page.get_by_role("searchbox", name="Find in the log")
     find.fill("/ready\\.$/")
     expect(fault).to_be_hidden()

@@ -39,9 +39,9 @@ def note(self, *args, fails=False, **kwargs):
 """
 
 NUMBERS = [1234567890123456789, 2**53 + 1, 2**64, -(2**63) - 1, 10**400, 10.0, -0.0, 1e100, 5e-324]
-TEXTS = ["", " a ", "\0", "a\r\n\t", "\x7f\x85\u2028\u2029", "\U0001f9d1\u200d\U0001f680", "e\u0301",
-         "\u00e9", "\ufeff\uffff\U0010ffff", "\u202eabc", "10.0", "null", "${HOME} $$", "'\"\\",
-         "<b>", "\\ud800"]  # fmt: skip
+TEXTS = ["", " a ", "\0", "a\r\n\t", "\x7f\x85\u2028\u2029", "\U0001f9d1\u200d\U0001f680",
+         "e\u0301", "\u00e9", "\ufeff\uffff\U0010ffff", "\u202eabc", "10.0", "null", "${HOME} $$",
+         "'\"\\", "<b>", "\\ud800"]  # fmt: skip
 
 
 def text_of(draw):
@@ -75,7 +75,7 @@ def typed(value):
 @pytest.fixture
 def call(request):
     """Return positional and keyword arguments, different ones for each test."""
-    draw = random.Random(f"{SEED} {request.node.name}")  # noqa: S311 - no secret
+    draw = random.Random(f"{SEED} {request.node.name}")
     args = [*NUMBERS, *TEXTS, *(value_of(draw) for _ in range(60))]
     return [args, {"nothing": None} | {f"k{at}": value_of(draw) for at in range(40)}]
 

@@ -108,7 +108,7 @@ def test_a_level_chooses_records_with_their_tracebacks(cli, branch, form):
 @pytest.mark.parametrize(
     "shown",
     [
-        ["-- cyme: lines were rotated away --", "2026-03-01 10:00:00 has no level"],
+        ["2026-03-01 10:00:00 has no level"],
         ["Traceback (most recent call last):", "ImportError: has no level"],
     ],
 )
@@ -122,13 +122,24 @@ def test_a_level_hides_no_crash_and_no_unknown_record(cli, branch, interrupted_a
 
 def test_a_log_without_levels_gets_a_warning(cli, branch):
     branch.logs.write("w1", *["text"] * 300)
-    assert cli("logs w1 --level error").err.count("have no level") == 1
+    assert cli("logs w1 --level error").out.count("have no level") == 1
 
 
-def test_a_search_that_reaches_the_limit_of_lines_warns(cli, monkeypatch):
-    assert cli("logs w1 --level error").err == ""
+def test_a_log_that_reaches_the_limit_of_lines_warns(cli, monkeypatch):
+    assert cli("logs w1").err == ""
     monkeypatch.setattr(logs_command, "TAIL_MAX", 2)
-    assert "w1: Only the last 2 lines were read." in cli("logs w1 --level error").err
+    assert "w1: Only the last 2 lines were read." in cli("logs w1").err
+
+
+@pytest.mark.parametrize("search", ["--level error", "-q REFUSED", "-q /refus.d/"])
+def test_a_search_covers_more_than_the_last_lines(cli, branch, search):
+    found = [f"ERROR refused {number}" for number in range(3)]
+    branch.logs.write("w1", *found, *["INFO fine"] * 12_700)
+    assert cli(f"logs w1 {search}").lines == found
+    assert cli(f"logs w1 {search} --tail 1").lines == [
+        "-- cyme: 2 earlier lines left out --",
+        found[2],
+    ]
 
 
 def test_some_logs_that_cannot_be_had_are_reported(cli, branch):

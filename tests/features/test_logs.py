@@ -222,7 +222,8 @@ def test_a_long_log_comes_in_chunks_of_a_bounded_size(town):
     town["b1"].logs.write("w1", *["x" * 99] * 4_000)
     first = chunk(town)
     second = chunk(town, first.cursor)
-    assert (len(first.text), first.has_more, second.has_more) == (logs.CHUNK_BYTES, True, False)
+    assert logs.CHUNK_BYTES <= len(first.text) < logs.CHUNK_BYTES + PIECE_BYTES_MAX
+    assert (first.has_more, second.has_more) == (True, False)
     assert first.text + second.text == town["b1"].logs.texts["w1"]
 
 

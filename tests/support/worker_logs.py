@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from cyme.hosting.supervisor.celery_multi.log_patterns import marking
 from cyme.models.worker_log import NO_LOG, PIECE_BYTES_MAX, LogPiece, LogPosition
 
 
@@ -11,6 +14,7 @@ class FakeWorkerLogs:
     def __init__(self) -> None:
         self.texts: dict[str, bytes] = {}
         self.given: dict[str, list[str]] = {}
+        self.marking = partial(marking, env={})
 
     def secrets(self, instance: str) -> list[str]:
         return self.given.get(instance, [])
@@ -42,7 +46,7 @@ class FakeWorkerLogs:
         whole: bool,
     ) -> LogPiece:
         text = self.texts.get(instance, b"")[position.offset :]
-        piece = text[:PIECE_BYTES_MAX]
+        piece = text[: text.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1 or PIECE_BYTES_MAX]
         return LogPiece(
             text=piece,
             position=_position(position.offset + len(piece)),

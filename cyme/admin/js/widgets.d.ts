@@ -36,6 +36,7 @@ interface LogLine {
   number: number;
   source: string;
   text: string;
+  marked: string;
   level?: string;
 }
 

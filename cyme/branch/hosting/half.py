@@ -98,7 +98,7 @@ class HostingHalf:
         self._start_worker_lines()  # it starts before the workers, so it stops after them
         turns = RestartTurns(watching.peers, base.clock)
         self._supervisor = start_supervisor(watching, self.cluster, turns, self._restore_check)
-        logs = WorkerLogFiles(base.directory / WORKERS_DIR)
+        logs = WorkerLogFiles(base.directory / WORKERS_DIR, base.interpreter.environment({}))
         watching.own_workers.close(OwnWorkers(self._supervisor, logs, read_stacks))
         service = watching.service
         service.attach(HostingService(service.parts, self._parts(), service.areas))

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from multiprocessing.pool import ThreadPool
 from queue import Empty, Full, Queue
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 import click
 
@@ -26,7 +26,6 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import AWAY, Session
 from cyme.cli.text.clean import log_line, one_line
-from cyme.cli.text.log_levels import LevelFilter
 from cyme.cli.text.paint import hue
 from cyme.client.errors import ClientError, NotFound
 from cyme.client.instances import Instance
@@ -42,8 +41,6 @@ _RECONNECT_PAUSE_S = 1.0
 _RECONNECT_PAUSE_S_MAX = 15.0
 #: Warn after this many failures, so that a brief disconnection goes unreported.
 _FAILURES_BEFORE_WARNING = 2
-#: If a log begins with this many lines without a level, its format probably has none.
-_BANNER_LINES_MAX = 100
 
 #: A timestamp at the start of Celery's lines, or as the first value of a JSON or logfmt line.
 _MOMENT = re.compile(
@@ -62,6 +59,13 @@ class Source(NamedTuple):
     name: str
 
 
+class Search(TypedDict):
+    """What the branches search their logs for."""
+
+    text: str | None
+    level: str | None
+
+
 @command(
     "logs",
     "Show the logs of the workers of the named instances, of an app, of a branch, or of the "
@@ -72,6 +76,7 @@ class Source(NamedTuple):
     cyme logs w1 -f                             and those to come, until Ctrl-C
     cyme logs -a shop --since 10m               of all its instances, in order of time
     cyme logs --level error --since 1h          only errors, with their tracebacks
+    cyme logs -q 'order 4711' --since 1d        only the lines with that text
     cyme logs --branch branch2 -f --tail 0
     """,
 )
@@ -79,11 +84,12 @@ class Source(NamedTuple):
 @FOLLOW
 @option(
     "--tail N",
-    "Read this many of the last lines.  [default: 100; of several instances 20; with --since or "
-    f"--level {TAIL_MAX}]",
+    "Show this many of the last lines.  [default: 100; of several instances 20; with --since, "
+    f"--search or --level {TAIL_MAX}]",
     type=click.IntRange(0, TAIL_MAX),
 )
 @since("lines")
+@option("-q, --search TEXT", "Show only lines with this text, or this /pattern/.", name="text")
 @option("--level LEVEL", "Show only this level and higher ones, such as error.", type=LEVEL)
 @on_branch("Show only instances on this branch.")
 @selector("Show only instances with this label.")
@@ -94,6 +100,7 @@ def logs(
     follow: bool,
     tail: int | None,
     since: When,
+    text: str | None,
     level: str | None,
     branch: str | None,
     labels: Mapping[str, str],
@@ -108,19 +115,20 @@ def logs(
     log_sources = sources()
     is_one = len(names) == 1
     if tail is None:
-        is_search = since is not None or level is not None
+        is_search = since is not None or text or level
         tail = TAIL_MAX if is_search else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
-    printer = LogPrinter(session, with_names=not is_one and not no_prefix, level=level)
+    printer = LogPrinter(session, with_names=not is_one and not no_prefix)
+    search = Search(text=text, level=level)
     if follow:
         session.given.warn_of_unread()
-        followed = Followed(session, printer, tail)
+        followed = Followed(session, printer, tail, search)
         followed.add(log_sources, since)
         try:
             _follow(followed, poll=None if names else sources)
         finally:
             followed.stop()
     elif log_sources:
-        _show(session, printer, log_sources, tail, since)
+        _show(session, printer, log_sources, tail, since, search)
     else:
         session.info("There are no such instances.")
 
@@ -128,48 +136,38 @@ def logs(
 class LogPrinter:
     """Prints lines. With ``with_names``, each starts with its instance's name in its own colour."""
 
-    def __init__(self, session: Session, *, with_names: bool, level: str | None = None) -> None:
+    def __init__(self, session: Session, *, with_names: bool) -> None:
         self._session = session
         self._with_names = with_names
         self._names: list[str] = []
-        self._level = level
-        self._filters: dict[Source, LevelFilter] = {}
 
     def expect(self, sources: Sequence[Source]) -> None:
         """Register instances, so that the prefix is wide enough for their names."""
         self._names += [source.name for source in sources if source.name not in self._names]
-        if self._level:
-            self._filters |= {source: LevelFilter(self._level) for source in sources}
 
     def line(self, source: Source, text: str) -> None:
         text = log_line(text.rstrip("\r"))
-        if self._level and not self._passes(source, text):
-            return
         prefix = ""
         if self._with_names:
             name = f"{one_line(source.name):{max(map(len, self._names))}} |"
             prefix = hue(self._names.index(source.name), name, colour=self._session.colour) + " "
         self._session.out(prefix + text)
 
-    def _passes(self, source: Source, text: str) -> bool:
-        levels = self._filters[source]
-        passes = levels.passes(text)
-        if levels.lines_before_records == _BANNER_LINES_MAX:
-            self._session.warn(
-                f"{source.name}: Its first lines have no level, so they count as INFO."
-            )
-        return passes
-
 
 def _show(
-    session: Session, printer: LogPrinter, sources: Sequence[Source], tail: int, since: When
+    session: Session,
+    printer: LogPrinter,
+    sources: Sequence[Source],
+    tail: int,
+    since: When,
+    search: Search,
 ) -> None:
     """Print past lines, and report the logs that could not be read."""
     printer.expect(sources)
 
     def read(source: Source) -> list[str] | ClientError:
         try:
-            text = _instance(session, source).log(tail, since=since)
+            text = _instance(session, source).log(tail, since=since, **search)
         except ClientError as exc:
             if len(sources) == 1:
                 raise
@@ -182,7 +180,8 @@ def _show(
     for source, line in in_order([(s, each) for s, each in logs if isinstance(each, list)]):
         printer.line(source, line)
     for source, each in logs:
-        if isinstance(each, list) and len(each) >= TAIL_MAX:
+        # A search says itself how many lines it has left out.
+        if isinstance(each, list) and len(each) >= TAIL_MAX and not any(search.values()):
             session.warn(f"{source.name}: Only the last {TAIL_MAX} lines were read.")
     failed = [(source, each) for source, each in logs if isinstance(each, ClientError)]
     for source, error in failed:
@@ -229,11 +228,12 @@ def _follow(followed: Followed, *, poll: Callable[[], Sequence[Source]] | None) 
 class Followed:
     """Followed logs. One thread reads each log, and queues actions for the main thread."""
 
-    def __init__(self, session: Session, printer: LogPrinter, tail: int) -> None:
+    def __init__(self, session: Session, printer: LogPrinter, tail: int, search: Search) -> None:
         self.session = session
         self.sources: set[Source] = set()
         self._printer = printer
         self._tail = tail
+        self._search = search
         self._actions: Queue[Callable[[], object]] = Queue(_LINES_WAITING_MAX)
         self._is_over = threading.Event()
 
@@ -279,7 +279,8 @@ class Followed:
                 lines = TAIL_MAX
                 since = time.monotonic() - heard_at
             try:
-                with _instance(self.session, source).follow_log(lines, since=since) as stream:
+                instance = _instance(self.session, source)
+                with instance.follow_log(lines, since=since, **self._search) as stream:
                     failures = 0
                     heard_at = time.monotonic()
                     for line in stream:

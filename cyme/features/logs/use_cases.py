@@ -3,6 +3,8 @@
 The owner of an instance reads its log in chunks, from a position that the reader sends. So the
 owner keeps no state for a reader. Reading continues at the same position after the branch restarts,
 and after the instance moves away and comes back.
+
+A search runs on the owner too, which returns only the lines that it finds.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 
 import gevent
@@ -20,15 +22,28 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import (
     CymeError,
     DeadlineExceeded,
+    InvalidRequest,
     NotFound,
     NotOwner,
     Overloaded,
     Unavailable,
 )
+from cyme.features.logs.search import Scan, marking_text, pattern_in
 from cyme.models.records import BranchId, Instance
-from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
+from cyme.models.worker_log import (
+    LogChunk,
+    LogCounts,
+    LogCursor,
+    LogFindings,
+    LogMasks,
+    LogPiece,
+    LogPosition,
+    LogSearch,
+)
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
-from cyme.text.masking import without_values
+from cyme.text.masking import masked_text, without_values
+from cyme.text.words import counted
 from cyme.values import replace
 
 #: Maximum number of clients that follow logs through this branch.
@@ -36,6 +51,14 @@ FOLLOWERS_MAX = 100
 #: Maximum number of calls that wait here for more of a log. Further calls are answered at once, so
 #: that the branch can still serve other calls from the cluster.
 WAITING_MAX = 128
+#: Maximum number of searches that run on this branch.
+SEARCHES_MAX = 32
+
+#: How long one call may search, in seconds. The page and the client wait 30 seconds for a reply.
+SEARCH_S_MAX = 20.0
+
+#: If a log has this many lines and none with a level, its format probably has none.
+_BANNER_LINES_MAX = 100
 
 #: How long the owner of an instance waits for more of its log, in seconds. Between two waits, the
 #: branch checks whether the client is still connected.
@@ -59,11 +82,15 @@ _MOVE_OVERLAP_S = 60.0
 #: The ``Retry-After`` for a client when there are too many followers, in seconds.
 _RETRY_AFTER_S = 10.0
 
+_TOO_LONG = "The log of {name} cannot be searched in {limit_s:g} s. Choose a shorter period."
+
 
 class Logs(UseCases):
-    def __init__(self, context: Context, log_files: WorkerLogs) -> None:
+    def __init__(self, context: Context, log_files: WorkerLogs, telemetry: TaskMonitor) -> None:
         super().__init__(context)
         self._log_files = log_files
+        self._telemetry = telemetry
+        self._searches = 0
         self._followers = 0  # readers that follow a log
         self._log_waits = 0  # calls that wait for more of a log
 
@@ -105,6 +132,69 @@ class Logs(UseCases):
             return replace(piece, text=without_values(piece.text.decode(), replaced).encode())
         return piece
 
+    @remote(writes=False, since=(0, 8))
+    def search_log_here(
+        self,
+        name: str,
+        search: LogSearch,
+        *,
+        level: int | None,
+        position: LogPosition | None,
+        lines: int | None,
+        since: float | None,
+        whole: bool,
+        wait_s: float,
+        left: bool,
+        timeout_s: float,
+    ) -> LogFindings:
+        """Like ``log_here``, but return only what a search finds. ``lines`` counts found lines."""
+        read = partial(self.log_here, name, whole=whole, left=left, timeout_s=timeout_s)
+        piece = read(position=position, lines=0 if lines == 0 else None, since=since, wait_s=wait_s)
+        if position is not None and not piece.read_bytes:
+            return LogFindings(piece=piece, counts=LogCounts(), level=level)
+        if self._searches >= SEARCHES_MAX:
+            raise Overloaded(f"{SEARCHES_MAX} searches of logs are running already. Try again.")
+        ends_at = time.monotonic() + SEARCH_S_MAX
+        size = piece.read_bytes + piece.left_bytes  # a busy worker must not prolong the search
+        self._searches += 1
+        try:
+            with self._marking(search.text) as marked:
+                masked = self.masking(name, search.masks)
+                scan = Scan(search, masked=masked, marked=marked, last=lines, level=level)
+                scan.take(piece)
+                while piece.read_bytes and (size := size - piece.read_bytes) > 0:
+                    is_late = time.monotonic() >= ends_at
+                    if is_late and lines is not None:
+                        raise InvalidRequest(_TOO_LONG.format(name=name, limit_s=SEARCH_S_MAX))
+                    if is_late or scan.is_full:
+                        break
+                    piece = read(position=piece.position)
+                    scan.take(piece)
+                return scan.findings()
+        finally:
+            self._searches -= 1
+
+    def _marking(self, text: str) -> AbstractContextManager[Callable[[str], str]]:
+        if pattern := pattern_in(text):
+            return self._log_files.marking(pattern[0], ignores_case=pattern[1])
+        return nullcontext(marking_text(text))
+
+    def masking(self, name: str, masks: LogMasks) -> Callable[[bytes], bytes]:
+        """Return a function that applies masks to lines of an instance's log."""
+        if masks is LogMasks.NONE:
+            return bytes
+        gate = self._telemetry.values.mask_of(self._find.instance(name).app, name)
+        secrets: set[str] = set()
+
+        def masked(lines: bytes) -> bytes:
+            # The secrets may change, and the instance may be deleted, while its log is followed.
+            with suppress(NotFound):
+                secrets.update(self._find.secrets_of_worker(self._find.instance(name)))
+            text = masked_text(lines.decode(errors="replace"), secrets)
+            return (gate.opened_log(text) if masks is LogMasks.VALUES else text).encode()
+
+        return masked
+
     def _replaced_secrets(self, instance: Instance) -> set[str]:
         """Only this branch may still know these, so it masks them for every caller."""
         return set(self._log_files.secrets(instance.name)) - self._find.effective(instance).secrets
@@ -125,12 +215,20 @@ class Logs(UseCases):
         return False
 
     def open(
-        self, name: str, app: str | None, *, lines: int | None, since: float | None, follow: bool
+        self,
+        name: str,
+        app: str | None,
+        *,
+        lines: int | None,
+        since: float | None,
+        follow: bool,
+        search: LogSearch | None = None,
     ) -> LogReading:
         """Open the log of an instance's worker. The caller must close the reading.
 
         Of the existing log, only the last ``lines`` lines that were written after ``since`` are
-        read. With ``follow``, the reading continues with new lines.
+        read. With ``follow``, the reading continues with new lines. With a ``search``, ``lines``
+        counts the lines that it finds, and they have its masks.
 
         Raises:
             Overloaded: Too many clients follow logs already.
@@ -142,7 +240,9 @@ class Logs(UseCases):
                 "branch, or try again.",
                 retry_after_s=_RETRY_AFTER_S,
             )
-        reading = LogReading(self._context, self, name, lines=lines, since=since, follow=follow)
+        reading = LogReading(
+            self._context, self, name, lines=lines, since=since, follow=follow, search=search
+        )
         self._followers += follow
         try:
             reading.begin()
@@ -152,11 +252,19 @@ class Logs(UseCases):
         return reading
 
     def chunk(
-        self, name: str, *, lines: int | None, since: float | None, cursor: LogCursor | None
+        self,
+        name: str,
+        *,
+        lines: int | None,
+        since: float | None,
+        cursor: LogCursor | None,
+        search: LogSearch | None = None,
     ) -> LogChunk:
         """Return the lines after a cursor, or the first lines as for ``open``. Never waits."""
         self._find.instance(name)
-        reading = LogReading(self._context, self, name, lines=lines, since=since, follow=True)
+        reading = LogReading(
+            self._context, self, name, lines=lines, since=since, follow=True, search=search
+        )
         return reading.chunk(cursor)
 
     def of_task(self, name: str, uuid: str) -> Sequence[str]:
@@ -190,6 +298,7 @@ class LogReading:
         lines: int | None,
         since: float | None,
         follow: bool,
+        search: LogSearch | None = None,
     ) -> None:
         self._records = context.records
         self._peers = context.peers
@@ -199,6 +308,9 @@ class LogReading:
         self._lines = lines
         self._since = since
         self._follow = follow
+        self._search = search
+        self._counts = LogCounts()
+        self._level: int | None = None
         self._branch = BranchId("")
         self._first: LogPiece | None = None
         self._positions: dict[BranchId, LogPosition | None] = {}
@@ -235,9 +347,10 @@ class LogReading:
                 raise Unavailable(f"Instance {self._name!r} is moving. Try again.") from exc
             text += b"".join(self._chunks(piece))
             has_more = bool(piece.read_bytes and piece.left_bytes)
-            if not has_more or len(text) >= CHUNK_BYTES:
+            if not has_more or len(text) >= CHUNK_BYTES or self._search:
                 after = LogCursor(branch=owner, position=piece.position, read_at=read_at)
-                return LogChunk(text=text, cursor=after, has_more=has_more)
+                counts = self._counts if self._search else None
+                return LogChunk(text=text, cursor=after, has_more=has_more, counts=counts)
 
     def close(self) -> None:
         if self._is_open and self._follow:
@@ -247,6 +360,11 @@ class LogReading:
     def __iter__(self) -> Iterator[bytes]:
         first = self._first
         assert first is not None, "it was begun"
+        if self._counts.left_out:
+            yield _note(f"{counted(self._counts.left_out, 'earlier line')} left out")
+        lacks_levels = self._level is None and self._counts.lines >= _BANNER_LINES_MAX
+        if self._search and self._search.level and lacks_levels:
+            yield _note("the lines have no level, so they count as INFO")
         yield first.text
         yield from self._followed() if self._follow else self._rest(first.left_bytes)
 
@@ -256,11 +374,10 @@ class LogReading:
 
     def _read(self, branch: BranchId, *, wait_s: float, left: bool = False) -> LogPiece:
         is_known = branch in self._positions
-        piece = self._peers.ask(
+        ask = partial(
+            self._peers.ask,
             branch,
-            self._logs.log_here,
             name=self._name,
-            timeout_s=PIECE_TIMEOUT_S + LOG_LONG_POLL_S,
             whole=not self._follow,
             position=self._positions.get(branch),
             lines=None if is_known else self._lines,
@@ -268,6 +385,19 @@ class LogReading:
             wait_s=wait_s,
             left=left,
         )
+        timeout_s = PIECE_TIMEOUT_S + LOG_LONG_POLL_S
+        if self._search is None:
+            piece: LogPiece = ask(self._logs.log_here, timeout_s=timeout_s)
+        else:
+            found: LogFindings = ask(
+                self._logs.search_log_here,
+                search=self._search,
+                level=self._level,
+                timeout_s=timeout_s + SEARCH_S_MAX,
+            )
+            piece = found.piece
+            self._counts += found.counts
+            self._level = found.level
         self._positions[branch] = piece.position
         return piece
 

@@ -88,7 +88,7 @@ def test_a_followed_log_arrives_when_no_more_lines_wait(session, monkeypatch):
     monkeypatch.setattr(logs, "_TICK_S", 0.0)
     printer = logs.LogPrinter(session, with_names=False)
     printer.line(logs.Source("shop", "w1"), "ready")
-    logs.Followed(session, printer, 0).print_next()
+    logs.Followed(session, printer, 0, logs.Search(text=None, level=None)).print_next()
     assert arrived.getvalue() == b"ready\n"
 
 

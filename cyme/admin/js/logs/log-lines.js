@@ -17,6 +17,10 @@ const LEVEL_CHARS = 64;
 const LINE_CHARS_MAX = 10_000;
 /** Terminal colour codes (ECMA-48, SGR). Branches send the escape character as text. */
 const COLOURS = /\\x1b\[[\d;:]*m/g;
+/** A branch puts this before and after each match of a search. */
+export const MARK = "\x1f";
+
+const unmarked = (line) => line.replaceAll(MARK, "");
 
 /** The level of a line, or '' if it has none, as in a traceback. */
 export function levelOf(line) {
@@ -68,7 +72,7 @@ const MOMENT =
 export function mergedLogs(logs) {
   const dated = [];
   for (const [source, texts] of logs) {
-    let at = momentOf(texts.find((text) => MOMENT.test(text)) ?? "");
+    let at = momentOf(texts.find(momentOf) ?? "");
     for (const text of texts) {
       at = momentOf(text) || at;
       dated.push({ at, source, text });
@@ -84,7 +88,7 @@ export function mergedLogs(logs) {
 }
 
 function momentOf(line) {
-  return MOMENT.exec(line)?.[1].replace("T", " ").replace(".", ",") ?? "";
+  return MOMENT.exec(unmarked(line))?.[1].replace("T", " ").replace(".", ",") ?? "";
 }
 
 /** The last `most` lines of several logs, each with an increasing number. */
@@ -100,10 +104,11 @@ export class LogBuffer {
 
   /** Adds lines of a source, and returns their entries. */
   add(source, texts) {
-    const added = texts.map((text) => {
+    const added = texts.map((marked) => {
+      const text = unmarked(marked);
       const level = levelOf(text) || (BEGINNING.test(text) ? "info" : (this.levels.get(source) ?? ""));
       this.levels.set(source, level);
-      return { number: this.next++, source, text, level };
+      return { number: this.next++, source, text, marked, level };
     });
     this.lines.push(...added);
     const surplus = this.lines.length - this.most;

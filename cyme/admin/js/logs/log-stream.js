@@ -1,11 +1,12 @@
 /* Follows one log by polling, so that a followed log takes none of the browser's six connections.
 
-   const stream = new LogStream({ api, instance, lines, since, take, onState });
+   const stream = new LogStream({ api, instance, lines, since, search, take, onState });
    stream.renew()     aborts the current request, which may hang after a network loss
    stream.close()
 
-   take(lines) gets whole lines, each of them once. onState(state, problem) gets "opening", "following",
-   "retrying" or "failed". */
+   search has the parameters of the branch's search, if there is one. take(lines, counts) gets whole lines, each
+   of them once, and the counts of that search. onState(state, problem) gets "opening", "following", "retrying"
+   or "failed". */
 
 import { LineCutter } from "./log-lines.js";
 import { pause } from "../widgets/waiting.js";
@@ -20,7 +21,10 @@ export class LogStream {
   #reading = null;
   #cursor = null;
   #state = "";
-  /** @type {{ api: Api, instance: string, lines: string, since: string, take: Function, onState: Function }} */
+  /**
+   * @type {{ api: Api, instance: string, lines: string, since: string, search?: object, take: Function,
+   *   onState: Function }}
+   */
   #given;
 
   constructor(given) {
@@ -57,16 +61,17 @@ export class LogStream {
   }
 
   async #catchUp(signal) {
-    const { api, instance, lines, since, take } = this.#given;
+    const { api, instance, lines, since, search, take } = this.#given;
     for (let chunks = 0; chunks < CATCH_UP_CHUNKS_MAX; chunks += 1) {
       const query = this.#cursor ? { cursor: this.#cursor } : { lines, since };
-      const chunk = await readChunk(api, instance, query, signal);
+      const chunk = await readChunk(api, instance, { ...query, ...search }, signal);
       signal.throwIfAborted();
       this.#cursor = chunk.cursor;
       this.#report("following");
-      if (chunk.lines.length) take(chunk.lines);
+      if (chunk.lines.length || chunk.counts?.lines) take(chunk.lines, chunk.counts);
       if (!chunk.hasMore) return;
     }
+    if (search) return; // its counts must cover every line
     take([SKIPPED]);
     this.#cursor = null;
   }
@@ -82,5 +87,6 @@ export class LogStream {
 export async function readChunk(/** @type {Api} */ api, instance, query, signal) {
   const chunk = await api.get(api.path("instances", instance, "log", "chunk"), { query, signal });
   const cutter = new LineCutter();
-  return { lines: [...cutter.take(chunk.text), ...cutter.end()], cursor: chunk.cursor, hasMore: chunk.has_more };
+  const lines = [...cutter.take(chunk.text), ...cutter.end()];
+  return { lines, cursor: chunk.cursor, hasMore: chunk.has_more, counts: chunk.counts };
 }

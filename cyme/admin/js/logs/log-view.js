@@ -3,12 +3,10 @@
    Laws:
     - a paused view does not move until the user resumes it;
     - scrolling back pauses the view, so that lines do not move while the user reads;
-    - lines are drawn once a frame, however many come;
-    - a pattern never runs in the page's main thread. */
+    - lines are drawn once a frame, however many come. */
 
 import { h } from "../dom.js";
-import { LogBuffer } from "./log-lines.js";
-import { matchesOf, PatternSearch, queryOf } from "./log-search.js";
+import { LogBuffer, MARK } from "./log-lines.js";
 
 const LINES_MAX = 10_000;
 const NEAR_END_PX = 24;
@@ -17,17 +15,13 @@ const HUES = 4;
 export class LogView {
   /**
    * Args: onState(state) is called when something changes that controls show: `{ paused, waiting,
-   * shown, kept, dropped }`; faulted(words) when a pattern search fails.
+   * kept, dropped }`.
    */
-  constructor({ onState, faulted = (_words) => {} }) {
+  constructor({ onState }) {
     this.onState = onState;
-    this.faulted = faulted;
     this.shownLines = new LogBuffer(LINES_MAX);
     this.waiting = new LogBuffer(LINES_MAX);
     this.isPaused = false;
-    this.onlyMatching = true;
-    this.regexp = null;
-    this.search = null;
     this.hues = new Map();
     this.frame = 0;
     this.undrawn = [];
@@ -80,45 +74,13 @@ export class LogView {
   resume() {
     if (!this.isPaused) return;
     this.isPaused = false;
-    for (const { source, text } of this.waiting.lines) {
-      this.undrawn.push(...this.shownLines.add(source, [text]));
+    for (const { source, marked } of this.waiting.lines) {
+      this.undrawn.push(...this.shownLines.add(source, [marked]));
     }
     this.shownLines.dropped += this.waiting.dropped;
     this.waiting.clear();
     this.#draw();
     this.#toEnd();
-  }
-
-  /** Starts a search. Returns the pattern's error, or ''. */
-  find(query, onlyMatching) {
-    const wanted = queryOf(query);
-    if (wanted.fault) return wanted.fault;
-    this.search?.close();
-    this.search = null;
-    this.onlyMatching = onlyMatching;
-    this.regexp = query && !wanted.isPattern ? new RegExp(wanted.source, wanted.flags) : null;
-    if (wanted.isPattern) this.#searchFor(wanted);
-    else this.#redraw();
-    return "";
-  }
-
-  #searchFor(pattern) {
-    this.#flush();
-    let isFirst = true;
-    this.search = new PatternSearch(pattern, {
-      found: (lines, matches) => {
-        // The old lines stay until the first results arrive.
-        if (isFirst) this.list.replaceChildren();
-        isFirst = false;
-        this.#append(lines, matches);
-      },
-      failed: (words) => {
-        this.search = null;
-        this.#redraw();
-        this.faulted(words);
-      },
-    });
-    this.search.add(this.shownLines.lines);
   }
 
   setWrap(wraps) {
@@ -142,7 +104,6 @@ export class LogView {
 
   close() {
     this.#flush();
-    this.search?.close();
     this.resized.disconnect();
   }
 
@@ -154,29 +115,7 @@ export class LogView {
   }
 
   #draw() {
-    const lines = this.#flush();
-    if (this.search) this.search.add(lines);
-    else this.#append(lines, this.#matches(lines));
-  }
-
-  #redraw() {
-    this.#flush();
-    this.list.replaceChildren();
-    this.#append(this.shownLines.lines, this.#matches(this.shownLines.lines));
-    if (!this.isPaused) this.#toEnd();
-  }
-
-  /** Returns the matches in each line. Without a search, every line has an empty list. */
-  #matches(/** @type {LogLine[]} */ lines) {
-    return lines.map((line) => (this.regexp ? matchesOf(this.regexp, line.text) : []));
-  }
-
-  /** Appends lines. `matches` has the ranges to highlight in each, or null for no match. */
-  #append(lines, matches) {
-    const rows = [];
-    lines.forEach((line, index) => {
-      if (matches[index] || !this.onlyMatching) rows.push(this.#row(line, matches[index] ?? []));
-    });
+    const rows = this.#flush().map((line) => this.#row(line));
     this.list.append(...rows);
     this.#trim();
     if (!this.isPaused && rows.length) this.#toEnd();
@@ -190,7 +129,7 @@ export class LogView {
     }
   }
 
-  #row(/** @type {LogLine} */ line, ranges) {
+  #row(/** @type {LogLine} */ line) {
     const source = this.showsSources
       ? h("span", { class: `log-source hue-${this.hues.get(line.source) ?? 0}` }, line.source)
       : null;
@@ -198,7 +137,7 @@ export class LogView {
       "li",
       { class: line.level ? `log-line log-${line.level}` : "log-line" },
       source,
-      highlighted(line.text, ranges),
+      highlighted(line.marked),
     );
     row.dataset.number = line.number;
     return row;
@@ -220,20 +159,12 @@ export class LogView {
     this.onState({
       paused: this.isPaused,
       waiting: this.waiting.lines.length + this.waiting.dropped,
-      shown: this.list.childElementCount,
       kept: this.shownLines.lines.length,
       dropped: this.shownLines.dropped + this.waiting.dropped,
     });
   }
 }
 
-function highlighted(text, ranges) {
-  const parts = [];
-  let at = 0;
-  for (const [from, to] of ranges) {
-    parts.push(text.slice(at, from), h("mark", {}, text.slice(from, to)));
-    at = to;
-  }
-  parts.push(text.slice(at) || (parts.length ? "" : " "));
-  return parts;
+function highlighted(marked) {
+  return (marked || " ").split(MARK).map((part, index) => (index % 2 ? h("mark", {}, part) : part));
 }

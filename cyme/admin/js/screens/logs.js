@@ -1,6 +1,8 @@
 /* Follows the logs of one or a few instances.
 
-   /admin/logs/?instance=w1,w2&lines=200&since=900&q=/timeout|refused/&only=1&wrap=0 */
+   /admin/logs/?instance=w1,w2&lines=200&since=900&q=/timeout|refused/&only=0&wrap=0
+
+   The branch that has a log searches the whole period, and sends the last lines that it finds. */
 
 import { anApp } from "../apps/app-names.js";
 import { openDialog, showFault } from "../widgets/dialog.js";
@@ -22,6 +24,9 @@ const FOLLOWED_MAX = 8;
 /** Several logs are shown when all are open and quiet for GATHER_MS, or after GATHER_MS_MAX. */
 const GATHER_MS = 300;
 const GATHER_MS_MAX = 4_000;
+
+/** A search may read a whole log, so it waits for a pause in the typing. */
+const TYPING_MS = 400;
 
 const LINES = ["100", "500", "1000", "5000", "10000"];
 const SINCE = [
@@ -63,9 +68,11 @@ function wanted(/** @type {Context} */ { query, live }) {
 
 class Logs {
   #streams = [];
-  /** @type {Map<string, { state: string, problem?: { detail: string } }>} */
+  /** @type {Map<string, { state: string, problem?: Partial<Schema.Problem> }>} */
   #states = new Map();
   #keys = [];
+  /** @type {Schema.LogCounts} */
+  #counts = { lines: 0, matching: 0, left_out: 0 };
 
   constructor(root, /** @type {Context} */ context, /** @type {string[]} */ names) {
     this.root = root;
@@ -74,7 +81,7 @@ class Logs {
     this.lines = context.query.get("lines") ?? "500";
     this.since = context.query.get("since") ?? "";
     this.query = context.query.get("q") ?? "";
-    this.isOnly = context.query.get("only") === "1";
+    this.isOnly = context.query.get("only") !== "0";
     this.wraps = context.query.get("wrap") !== "0";
     this.#build();
     if (names.length) this.#open();
@@ -98,10 +105,7 @@ class Logs {
   }
 
   #build() {
-    this.view = new LogView({
-      onState: (state) => this.#showStatus(state),
-      faulted: (words) => this.#showFault(words),
-    });
+    this.view = new LogView({ onState: (state) => this.#showStatus(state) });
     this.troubles = h("div", { class: "log-troubles" });
     this.status = h("p", { class: "log-status", role: "status" });
     this.resumeButton = h("button", {
@@ -149,6 +153,7 @@ class Logs {
       label: "Find in the log",
       value: this.query,
       placeholder: "Find text or /pattern/",
+      ms: TYPING_MS,
       run: (text) => this.#find(text),
     });
     this.findInput = find.input;
@@ -181,7 +186,7 @@ class Logs {
         { class: "log-bar-buttons" },
         this.pauseButton,
         this.wrapButton,
-        button("Clear", { icon: "trash", run: () => this.view.clear() }),
+        button("Clear", { icon: "trash", run: () => this.#clear() }),
       ),
     );
   }
@@ -208,7 +213,6 @@ class Logs {
     const followed = this.names.slice(0, FOLLOWED_MAX);
     this.view.setSources(followed);
     this.view.setWrap(this.wraps);
-    this.#showFault(this.view.find(this.query, this.isOnly));
     this.#gather(followed);
     this.#streams = followed.map((name) => this.#stream(name)).filter(Boolean);
     this.#showTroubles();
@@ -223,9 +227,10 @@ class Logs {
     return new LogStream({
       api: this.context.api,
       instance,
-      lines: this.since ? LINES.at(-1) : this.lines,
+      lines: this.lines,
       since: this.since,
-      take: (lines) => this.#take(instance, lines),
+      search: this.#isCounted ? { q: this.query, context: !this.isOnly, marks: true, counts: true } : undefined,
+      take: (lines, counts) => this.#take(instance, lines, counts),
       onState: (state, problem) => {
         this.#states.set(instance, { state, problem });
         this.#showTroubles();
@@ -259,26 +264,36 @@ class Logs {
     return undefined;
   }
 
-  #take(instance, lines) {
+  get #isCounted() {
+    return Boolean(this.query || this.since);
+  }
+
+  #take(instance, lines, counts) {
+    for (const name of Object.keys(counts ?? {})) this.#counts[name] += counts[name];
+    this.#showStatus();
     if (!this.gathered) return this.view.add(instance, lines);
     this.gathered.get(instance).push(...lines);
     return this.#gatherOn();
   }
 
   #showStatus(state = this.state) {
-    /** @type {{ paused: boolean, waiting: number, shown: number, kept: number, dropped: number }} */
-    this.state = state ?? { paused: false, waiting: 0, shown: 0, kept: 0, dropped: 0 };
-    const { paused, waiting, shown, kept, dropped } = this.state;
+    /** @type {{ paused: boolean, waiting: number, kept: number, dropped: number }} */
+    this.state = state ?? { paused: false, waiting: 0, kept: 0, dropped: 0 };
+    const { paused, waiting, kept, dropped } = this.state;
     const states = [...this.#states.values()].map((each) => each.state);
     const following = states.filter((each) => each === "following").length;
+    const { lines, matching, left_out: leftOut } = this.#counts;
+    const hidden = leftOut + dropped;
+    const counted = `${count(matching)} of ${plural(lines, "line")} match`;
+    const found = states.includes("opening") ? "Searching" : following && counted;
     const words = [
       paused
         ? "Paused"
         : following
           ? `Following ${plural(following, "log")}`
           : states.includes("opening") && "Opening the log",
-      shown === kept ? plural(kept, "line") : `${count(shown)} of ${plural(kept, "line")} match`,
-      dropped ? `${plural(dropped, "older line")} not kept` : "",
+      this.query ? found : plural(this.since ? lines : kept, "line"),
+      hidden ? `${plural(hidden, "older line")} not shown` : "",
     ];
     write(this.status, words.filter(Boolean).join(" · "));
     write(this.pauseButton.querySelector(".button-label"), paused ? "Resume" : "Pause");
@@ -288,7 +303,10 @@ class Logs {
   }
 
   #showTroubles() {
-    const rows = [...this.#states].filter(([, { state }]) => state === "failed" || state === "retrying");
+    const troubled = [...this.#states].filter(([, { state }]) => state === "failed" || state === "retrying");
+    const [fault] = troubled.map(searchFault).filter(Boolean);
+    showFault(this.findInput, this.findFault, fault ? `The search ${fault}.` : "");
+    const rows = troubled.filter((each) => !searchFault(each));
     const surplus = this.names.length - FOLLOWED_MAX;
     fill(
       this.troubles,
@@ -339,13 +357,13 @@ class Logs {
   #find(text) {
     this.query = text;
     this.isOnly = this.onlyBox.checked;
-    const fault = this.view.find(text, this.isOnly);
-    this.#showFault(fault);
-    if (!fault) this.context.setQuery({ q: text, only: this.isOnly });
+    this.context.setQuery({ q: text, only: this.isOnly ? "" : "0" });
+    this.#again({});
   }
 
-  #showFault(words) {
-    showFault(this.findInput, this.findFault, words);
+  #clear() {
+    this.#counts = { lines: 0, matching: 0, left_out: 0 };
+    this.view.clear();
   }
 
   #wrap() {
@@ -361,7 +379,7 @@ class Logs {
     this.context.setQuery(changes);
     for (const stream of this.#streams) stream.close();
     this.#states.clear();
-    this.view.clear();
+    this.#clear();
     if (this.view.isPaused) this.view.resume();
     this.#open();
   }
@@ -373,6 +391,10 @@ class Logs {
   #choose() {
     return chooseInstances(this.context, this.names.slice(0, FOLLOWED_MAX));
   }
+}
+
+function searchFault(/** @type {[string, { problem?: Partial<Schema.Problem> }]} */ [, { problem }]) {
+  return problem?.errors?.find((each) => each.parameter === "q")?.detail;
 }
 
 const CHOICES_MAX = 100;

@@ -142,10 +142,9 @@ def _plain(value: object, depth: int) -> object:
     match value:
         case Enum():
             return value.value if isinstance(value, str | int) else {_tag(type(value)): value.value}
-        case int() if not -(2**63) <= value < 2**64:
-            return {_LARGE_INTEGER: f"{value:x}"}
         case None | bool() | int() | float() | str() | bytes():
-            return value
+            is_large = isinstance(value, int) and not -(2**63) <= value < 2**64
+            return {_LARGE_INTEGER: f"{value:x}"} if is_large else value
         case Mapping():
             return {_escaped(key): _plain(item, depth + 1) for key, item in value.items()}
         case list() | tuple():

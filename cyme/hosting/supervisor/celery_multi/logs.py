@@ -13,11 +13,12 @@ import contextlib
 import json
 import os
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice, product
 from pathlib import Path
 
 from cyme.greenlets.threads import in_thread
+from cyme.hosting.supervisor.celery_multi.log_patterns import marking
 from cyme.hosting.supervisor.celery_multi.log_rotation import rotated
 from cyme.hosting.supervisor.celery_multi.log_since import (
     LOG_FILE,
@@ -66,10 +67,15 @@ _ESCAPES = {
 
 
 class WorkerLogFiles:
-    """``cyme.application.interfaces.WorkerLogs`` over the directories of the instances."""
+    """``cyme.application.interfaces.WorkerLogs`` over the directories of the instances.
 
-    def __init__(self, directory: Path) -> None:
+    Args:
+        env: The environment of the program that searches for a pattern.
+    """
+
+    def __init__(self, directory: Path, env: Mapping[str, str] | None = None) -> None:
         self._directory = directory
+        self._env = env or {}
 
     def begin(
         self, instance: str, *, lines: int | None, since: float | None, whole: bool
@@ -97,6 +103,11 @@ class WorkerLogFiles:
         if position is None:
             return True
         return (status.st_ino, status.st_size) != (position.inode, position.offset)
+
+    def marking(
+        self, pattern: str, *, ignores_case: bool
+    ) -> contextlib.AbstractContextManager[Callable[[str], str]]:
+        return marking(pattern, ignores_case=ignores_case, env=self._env)
 
     def _directory_of(self, instance: str) -> Path:
         return self._directory / check_name("instance", instance)
