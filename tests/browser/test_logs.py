@@ -43,6 +43,7 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     assert _lines(page) > before
 
     find = page.get_by_role("searchbox", name="Find in the log")
+    page.watch.allow("reply: GET .*/log/chunk/.*: 400")
     find.fill("/(received/")
     expect(page.get_by_text("The search is not a valid pattern")).to_be_visible()
     find.fill("/ received$/")
@@ -168,7 +169,9 @@ def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(worksho
     workshop.put("/sleepy/")
     workshop.put("/sleepy/instances/sloth/", pool="threads")
     workshop.running("sleepy", "sloth")
-    page = open_page(workshop, "/admin/logs?instance=sloth&q=/^(.%2B)%2B~$/&only=1")
+    page = open_page(workshop, "/admin/about")
+    page.watch.allow("reply: GET .*/log/chunk/.*: 400")
+    page.evaluate(GO, "/admin/logs?instance=sloth&q=/^(.%2B)%2B~$/&only=1")
     fault = page.get_by_text("a pattern that takes too long")
     expect(fault).to_be_visible()
     find = page.get_by_role("searchbox", name="Find in the log")

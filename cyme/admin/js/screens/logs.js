@@ -216,6 +216,7 @@ class Logs {
     this.#gather(followed);
     this.#streams = followed.map((name) => this.#stream(name)).filter(Boolean);
     this.#showTroubles();
+    this.#showStatus();
   }
 
   #stream(instance) {

@@ -58,6 +58,8 @@ _TRIES = 5
 
 _CUT = b" ... (cut here)"
 
+_PLAIN = bytes(range(0x20, 0x7F)) + b"\t\n"
+
 #: Control characters are escaped so that they cannot affect a terminal; tabs are harmless.
 _ESCAPES = {
     **{code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0)) if code != ord("\t")},
@@ -259,7 +261,7 @@ def _piece(
     is_end = offset + len(data) >= file.size
     lines, used, in_line = _lines(data, in_line, ends=is_end and (whole or bool(later)))
     return LogPiece(
-        text=b"".join(map(_shown, lines)),
+        text=_all_shown(lines),
         position=file.position(offset + used, in_line=in_line),
         read_bytes=used,
         left_bytes=file.size - offset - used + sum(each.size for each in later),
@@ -288,6 +290,15 @@ def _lines(data: bytes, in_line: bool, *, ends: bool) -> tuple[list[bytes], int,
     if len(rest) > LINE_BYTES_MAX:
         return [*lines, rest], len(data), True
     return lines, len(data) - len(rest), False
+
+
+def _all_shown(lines: Sequence[bytes]) -> bytes:
+    text = b"\n".join([*lines, b""])
+    # A search reads a whole log, and most pieces need no change.
+    is_plain = (
+        not text.translate(None, _PLAIN) and max(map(len, lines), default=0) <= LINE_BYTES_MAX
+    )
+    return text if is_plain else b"".join(map(_shown, lines))
 
 
 def _shown(line: bytes) -> bytes:
