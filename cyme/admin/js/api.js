@@ -8,8 +8,7 @@
    api.url(path, query)               the path with its query
    api.path("foo", "queues", name)    "/foo/queues/name/", each segment quoted
    parseJson(text)                    like JSON.parse, but JSON.stringify writes each number back as it was
-
-   The fields args, kwargs, result and options of a reply are users' values, and are parsed by parseJson.
+   parseReply(text)                   does that only in users' values: the fields args, kwargs, result and options
    An error is a Problem: { status, title, detail, errors: [{ parameter, detail }], state };
    status 0 means that the branch did not answer. Its message is meant for users.
    api.onLoggedOut = () => {}         called when the branch wants a login (401)
@@ -35,6 +34,10 @@ export function parseJson(/** @type {string} */ text) {
   const exact = (_name, value, /** @type {{ source?: string }} */ { source } = {}) =>
     keepsNumbers && typeof value === "number" && source !== String(value) ? rawJSON(source) : value;
   return JSON.parse(text, exact);
+}
+
+export function parseReply(/** @type {string} */ text) {
+  return MAY_HAVE_VALUE.test(text) ? withPlainFigures(parseJson(text)) : JSON.parse(text);
 }
 
 /** The page calculates with Cyme's own figures, so they become ordinary numbers again. */
@@ -181,8 +184,7 @@ async function read(/** @type {Response} */ response) {
   if (response.status === 204) return null;
   const type = response.headers.get("Content-Type") ?? "";
   const text = await response.text();
-  if (!type.includes("json")) return text;
-  return MAY_HAVE_VALUE.test(text) ? withPlainFigures(parseJson(text)) : JSON.parse(text);
+  return type.includes("json") ? parseReply(text) : text;
 }
 
 async function problemOf(/** @type {Response} */ response) {

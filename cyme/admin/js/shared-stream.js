@@ -13,7 +13,7 @@
    - When the connection ends, the other tabs connect. The newest connection remains.
    - A tab that comes to the front connects if no frame came lately: the other tab may be frozen. */
 
-import { PREFIX } from "./api.js";
+import { parseReply, PREFIX } from "./api.js";
 
 /** A branch sends a tick every five seconds. */
 const QUIET_MS_MAX = 6_000;
@@ -103,7 +103,7 @@ export class SharedStream {
     this.heardAt = Date.now();
     if (!this.#isOpen) this.#changed("open");
     this.#isOpen = true;
-    this.#listeners[type]?.(JSON.parse(data));
+    this.#listeners[type]?.(parseReply(data));
   }
 
   /** Another tab has lost its connection, or was closed. */

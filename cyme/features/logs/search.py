@@ -35,11 +35,11 @@ def pattern_in(text: str) -> tuple[str, bool] | None:
 def marking_text(wanted: str) -> Callable[[str], str]:
     """Return a function that puts ``MARK`` around each occurrence of a text, in any case."""
     occurrence = re.compile(f"({re.escape(wanted)})", re.IGNORECASE)
-    lowered = wanted.lower()
+    folded = wanted.casefold()
 
     def marked(text: str) -> str:
         # Most pieces lack the text, and ``in`` is many times as fast.
-        return MARK.join(occurrence.split(text)) if wanted and lowered in text.lower() else text
+        return MARK.join(occurrence.split(text)) if wanted and folded in text.casefold() else text
 
     return marked
 

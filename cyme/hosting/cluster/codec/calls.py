@@ -144,7 +144,7 @@ def _plain(value: object, depth: int) -> object:
             return value.value if isinstance(value, str | int) else {_tag(type(value)): value.value}
         case None | bool() | int() | float() | str() | bytes():
             is_large = isinstance(value, int) and not -(2**63) <= value < 2**64
-            return {_LARGE_INTEGER: f"{value:x}"} if is_large else value
+            return {_LARGE_INTEGER: format(value, "x")} if is_large else value
         case Mapping():
             return {_escaped(key): _plain(item, depth + 1) for key, item in value.items()}
         case list() | tuple():
