@@ -39,7 +39,7 @@ _NAME_CHARS_MAX = 64
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 #: The arguments of a task are stored and sent as JSON, so they may have a zero byte.
-_ARGUMENTS = frozenset({"args", "kwargs"})
+_ARGUMENTS = frozenset({"args", "kwargs", "positions"})
 
 #: The end of a timestamp whose ``+`` was not escaped in a query, and so became a space.
 _PLUS_LOST = re.compile(r"(:\d\d(?:\.\d+)?) (\d\d:?\d\d)\Z", re.ASCII)

@@ -241,7 +241,7 @@ class Diagnoses(UseCases):
         app = None if seen is None else seen.app
         if seen is not None:
             if state := over(seen, self._clock.wall()):
-                if successor := self._task_reports.successor_of(seen):
+                if successor := self._subjects.successor_of(seen):
                     return Diagnosis(state=f"{state} An operator has run it again as {successor}.")
                 # It waits for nothing any more, but a finding may explain how it ended.
                 diagnosis = self._ask(

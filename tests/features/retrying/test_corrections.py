@@ -80,6 +80,12 @@ def test_a_correction_uses_the_kept_message_and_closes_the_failure(house):
     assert (open_failures(house), house.tasks.requests) == ([], [])
 
 
+def test_the_diagnosis_of_a_corrected_task_names_its_successor(house):
+    keep(house)
+    successor = correct(house).rerun.successor
+    assert f"run it again as {successor}." in house.service.diagnoses.why("a").task_state
+
+
 def test_a_step_of_a_workflow_keeps_its_id(house):
     keep(house, replace(ALONE, is_in_workflow=True))
     assert correct(house).rerun.successor == "a"

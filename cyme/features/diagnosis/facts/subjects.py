@@ -120,6 +120,9 @@ class SubjectFinder(UseCases):
         seen = self._task_reports.recent(by_text, timeout_s=TASKS_TIMEOUT_S)
         return [each for each in seen if subject in {each.uuid, each.name}]
 
+    def successor_of(self, task: TaskSighting) -> str | None:
+        return self._task_reports.successor_of(task)
+
     def is_task_name(self, subject: str) -> bool:
         applications = (self._find_application(None, app) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
