@@ -75,7 +75,8 @@ class RetryParameters(ChosenTaskParameters, kw_only=True):
     """The failed tasks to run again, and how many to send per second.
 
     ``anew`` also sends the tasks without a kept message, from their recorded arguments. ``force``
-    also sends those that an earlier request may have sent before it was cut off.
+    also sends those that an earlier request may have sent before it was cut off, and by its id a
+    task whose chord cannot continue now.
     """
 
     limit: Count = SELECTED_MAX

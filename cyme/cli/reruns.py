@@ -19,14 +19,19 @@ from cyme.text.words import counted
 #: A retry reports its progress this often, in seconds.
 PROGRESS_S = 2.0
 
-CHORD = "A chord's callback does not run after a retry; 'cyme continue TASK' runs it too."
+CHORD = (
+    "A chord's callback does not run after a retry. 'cyme continue TASK --dry-run' says whether "
+    "it still can."
+)
 NO_CHAIN = "A task that is sent anew has a new id, and no chain goes on after it."
 UNSURE = (
     "A request was cut off while it sent tasks. Check whether they have run or wait. If not, "
     "'cyme retry --force' sends them."
 )
 
-FORCE_RERUN = option("--force", "Send a task although an interrupted request may have sent it.")
+FORCE_RERUN = option(
+    "--force", "Send a task that an interrupted request may have sent, or whose chord must wait."
+)
 
 
 def ended(session: Session, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskRetryInfo]:

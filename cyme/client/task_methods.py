@@ -186,7 +186,8 @@ class TaskMethods:
         ``task_retries`` returns its progress.
 
         ``anew`` also sends the tasks without a kept message, from their recorded arguments.
-        ``force`` also sends those that an earlier request may have sent before it was cut off.
+        ``force`` also sends those that an earlier request may have sent before it was cut off, and
+        by its id a task whose chord cannot continue now.
         """
         options = {"anew": anew or None, "force": force or None}
         query = {"rate": rate, "dry_run": dry_run, **options, **filters}

@@ -60,6 +60,10 @@ class Correction(Struct, frozen=True, kw_only=True):
         request = json.dumps([self.uuid, self.queue, self.changes])
         return blake2b(request.encode(), digest_size=_DIGEST_BYTES).hexdigest()
 
+    @property
+    def has_all_positional(self) -> bool:
+        return json.loads(self.changes)[0] is not None
+
     def positional(self, original: Sequence[Any]) -> list[Any]:
         """Return the corrected positional arguments, or raise ``InvalidRequest``."""
         given, positions, _, _ = json.loads(self.changes)

@@ -53,11 +53,12 @@ def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_look
     [
         (seen(TaskState.SUCCESS), replace(DONE, refused=1), "exists. Its message is kept."),
         (seen(TaskState.SUCCESS), DONE, "has not failed: it is SUCCESS."),
-        (seen(TaskState.FAILURE), DONE, "run again. Send it as a new task. Its workers keep none."),
+        (seen(TaskState.FAILURE), DONE, "as a new task. Its workers keep none."),
         (
             None,
             replace(DONE, state=RetryState.FAILED, reason="no broker"),
-            "run again: no broker. Send it as a new task. Its workers keep none.",
+            "run again: no broker. If its arguments are recorded in part, 'cyme correct' takes the "
+            "others. Otherwise send it as a new task. Its workers keep none.",
         ),
     ],
 )
@@ -199,7 +200,8 @@ def test_a_whole_record_is_sent_as_it_is_or_with_its_correction():
     [
         (RECORDED, "value of card"),
         (replace(WHOLE, args="(7, 'a long te...')"), "value of argument 2"),
-        (replace(WHOLE, args=None), "not recorded all"),
+        (replace(WHOLE, kwargs=None), "not recorded all"),
+        (replace(WHOLE, args=None), "cyme correct t ARGUMENT"),
         (replace(WHOLE, is_broadcast=True), "broadcast"),
         (replace(WHOLE, state="REJECTED"), "may deliver it again"),
         (replace(WHOLE, exception="Reject('no', False)"), "may deliver it again"),
@@ -228,3 +230,7 @@ def test_an_expected_error_is_no_defect_and_is_taken_only_by_name():
 
 def test_the_tasks_that_cannot_be_sent_anew_come_with_an_example():
     assert rules.note_on_unsent(2, "t", "So.") == "2 tasks cannot be sent anew, such as t: So."
+
+
+def test_a_correction_may_give_all_positional_arguments_that_are_not_recorded():
+    assert to_send(replace(WHOLE, args=None), Correction.of("t", args=[7])).args == [7]

@@ -102,7 +102,8 @@ Each task is sent again with its original id and arguments. Workers keep the mes
 days, including those that they could not run at all. A failure runs again only once, however often
 you ask. Options leave out the errors that a task has in 'throws', unless they name the failure.
 
-The exit code is 8 if only some of the failed tasks can be sent, and 1 if none can.""",
+The exit code is 8 if only some of the failed tasks can be sent, and 1 if none can. A single id
+that cannot run again gives 5.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run

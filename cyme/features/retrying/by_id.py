@@ -53,10 +53,15 @@ class RetriesById(UseCases):
         """Run a failed task again, or the failed tasks of a group."""
         require(caller, Role.OPERATOR, "run tasks again")
         correction = options.correction
-        # A plain retry would use up the last message that has the chord's callback.
-        continued = self._chords.continue_if_awaited(
-            uuid, correction, caller=caller, timeout_s=timeout_s
-        )
+        continued = None
+        try:
+            # A plain retry would use up the last message that has the chord's callback.
+            continued = self._chords.continue_if_awaited(
+                uuid, correction, caller=caller, timeout_s=timeout_s
+            )
+        except Conflict:
+            if not options.force:
+                raise
         if continued is not None and rules.is_accepted([continued]):
             return [continued]
         seen = self._task_reports.sighting(uuid)

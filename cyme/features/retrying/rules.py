@@ -185,8 +185,9 @@ def refusal(
     failures = [each for each in retries if each.state is RetryState.FAILED]
     cause = f": {failures[0].reason}" if failures else ""
     return Conflict(
-        f"The message of the task {uuid!r} was not kept, so it cannot run "
-        f"again{cause}. Send it as a new task. {why_not_kept()}".strip()
+        f"The message of the task {uuid!r} was not kept, so it cannot run again{cause}. If its "
+        f"arguments are recorded in part, 'cyme correct' takes the others. Otherwise send it as a "
+        f"new task. {why_not_kept()}".strip()
     )
 
 
@@ -231,12 +232,17 @@ def call_to_send(
     if correction is None and (is_rejected or task.state == "REVOKED"):
         why = "its queue may deliver it again" if is_rejected else "it is not meant to run"
         raise Conflict(f"The task {task.uuid!r} is {task.state}, so {why}.")
-    if call.args is None or call.kwargs is None:
+    if call.kwargs is None:
         raise Conflict(
             f"Cyme has not recorded all arguments of the task {task.uuid!r}. Send it with all of "
             f"them: cyme send {call.app} {call.name} ARGUMENT..."
         )
-    args = correction.positional(call.args) if correction else call.args
+    if call.args is None and not (correction and correction.has_all_positional):
+        raise Conflict(
+            f"Cyme has not recorded the positional arguments of the task {task.uuid!r}. Give all "
+            f"of them: cyme correct {task.uuid} ARGUMENT..."
+        )
+    args = correction.positional(call.args or ()) if correction else call.args or []
     kwargs = correction.keywords(call.kwargs) if correction else call.kwargs
     _check_known("args", {f"argument {at}": it for at, it in enumerate(args, start=1)})
     _check_known("kwargs", kwargs)

@@ -188,11 +188,14 @@ class Tasks(UseCases):
             return again
         state = TaskState(seen.state)
         failure = {"exc_type": exception_class(seen.exception or ""), "exc_message": seen.exception}
+        missing = "its result was not stored, or has expired"
+        if not (self._applications.source_of(app) or self._records.instances_of(app.name)):
+            missing = "Cyme lacks the application, which knows where results are stored"
         return TaskOutcome(
             state=state,
             result=failure if state is TaskState.FAILURE else None,
             traceback=seen.traceback,
-            note=stored.note or "its result was not stored, or has expired",
+            note=stored.note or missing,
         )
 
     @remote(writes=False)

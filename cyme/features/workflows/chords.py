@@ -66,7 +66,7 @@ class Chords(UseCases):
         self, app: App, plan: continuing.Continuation, is_dry_run: bool, deadline: float
     ) -> None:
         if self._applications.source_of(app) is None:
-            raise continuing.final(f"the app {app.name!r} has no application to read results with")
+            raise continuing.without_application(app.name)
         self._applications.at(
             app,
             self.reopen_chords_here,

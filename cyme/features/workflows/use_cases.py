@@ -179,6 +179,8 @@ class Workflows(UseCases):
 
     def _first_answer(self, uuid: str, caller: Caller) -> Continued | None:
         shape, _ = self._shape(uuid)  # another request may have continued it meanwhile
+        if continuing.lacks_callback(shape):
+            return None  # a plain retry may have sent its tasks, and that continues no chord
         tasks = [step.task for step in shape.steps.values() if step.task]
         failed = {task.uuid for task in tasks if task.state in FAILED}
         app = next(filter(None, (self._records.app(task.app) for task in tasks)), None)

@@ -16,13 +16,14 @@ from cyme.errors import (
 )
 from cyme.features.retrying.rules import RerunOptions
 from cyme.features.tasks.use_cases import SELECTED_MAX
-from cyme.models.tasks import CallShape, KeptDetails
+from cyme.models.tasks import CallShape, KeptChord, KeptDetails
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.text.arguments import Unmasked
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
 from cyme.values import replace
 from tests.controller.house import BROKER
+from tests.rules.workflows.tasks import IN_CHORD
 from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
 
@@ -131,6 +132,33 @@ def test_no_finding_advises_sending_a_lost_task_that_was_sent_anew(house):
     [request] = house.tasks.requests
     reports = house.service.task_reports
     assert reports.successor_of(reports.find("gone")) == request.id
+
+
+def test_a_correction_supplies_the_positional_arguments_that_are_cut(house):
+    house.reports("received", "cut", queue="", name="pay", args="(1, 'a', ...)", kwargs="{}")
+    house.reports("failed", "cut", queue="", exception="SoldOut()")
+    with pytest.raises(Conflict, match="cyme correct cut ARGUMENT"):
+        house.operator.corrections.correct(Correction.of("cut", kwargs={"bank": "south"}))
+    house.operator.corrections.correct(Correction.of("cut", args=[1, "a", 3]))
+    assert [json.loads(each.arguments) for each in house.tasks.requests] == [[[1, "a", 3], {}]]
+
+
+def test_the_last_message_of_a_chord_is_not_used_up_without_the_application(house):
+    kept = house.tasks.failed[BROKER.url] = FakeFailedTasks("m")
+    chord = KeptChord(group="G", callback=("end",))
+    kept.described["m"] = KeptDetails(name="pay", is_in_chord=True, chords=(chord,))
+    house.reports("received", "m", name="pay", group="G", plan=IN_CHORD)
+    house.reports("failed", "m", exception="SoldOut()")
+    with pytest.raises(Conflict, match="Start the watch with -A"):
+        house.operator.retries_by_id.retry("m")
+    assert kept.resent == []
+    house.operator.retries_by_id.retry("m", RerunOptions(force=True))
+    assert kept.resent == ["m"]
+    house.clock.advance(1.0)
+    house.reports("received", "m", name="pay", group="G", plan=IN_CHORD)
+    house.reports("succeeded", "m")
+    with pytest.raises(Conflict, match="send only the callback"):
+        house.operator.workflows.continue_("m", rate=50, dry_run=False)
 
 
 def test_a_successor_that_fails_can_be_sent_again(house):

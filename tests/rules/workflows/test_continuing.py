@@ -47,6 +47,16 @@ def test_a_chord_that_was_given_up_may_continue_until_its_callback_has_come():
         decide(retried)
 
 
+def test_a_callback_is_lacking_only_once_all_members_have_succeeded():
+    assert continuing.lacks_callback(shape_of([member("a"), member("b")]))
+    assert not continuing.lacks_callback(shape_of([member("a"), member("b", 11, "STARTED")]))
+    assert not continuing.lacks_callback(shape_of([member("a"), member("b"), task("end", 30)]))
+
+
+def test_a_chord_may_still_continue_once_cyme_has_the_application():
+    assert not isinstance(continuing.without_application("shop"), CannotContinue)
+
+
 @pytest.mark.parametrize(
     ("state", "cancelled", "kept", "why"),
     [

@@ -14,7 +14,7 @@ import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
 export const IN_CHORD =
-  "A chord's callback does not run after a retry. Continue on the screen of its workflow runs it too.";
+  "A chord's callback does not run after a retry. The screen of its workflow shows whether it can continue.";
 export const NO_CHAIN = "A task that is sent anew has a new id, and no chain goes on after it.";
 
 const nameOf = (/** @type {TaskRow} */ task) => task.url || task.name || task.uuid || task.instance;

@@ -76,8 +76,23 @@ def is_all_that_failed(shape: Shape, uuid: str) -> bool:
     )
 
 
+def lacks_callback(shape: Shape) -> bool:
+    """Return whether all members of a chord have succeeded, and its callback has not come."""
+    members = (progress_of(steps_in([[shape.steps[group]]])) for group in _awaited(shape))
+    return any(each.succeeded == each.total for each in members)
+
+
 def final(why: str) -> Conflict:
     return CannotContinue(f"The workflow cannot continue: {why}. {_FOR_GOOD}")
+
+
+def without_application(app: str) -> Conflict:
+    """This is not final, so a retry does not use up the last message that has the callback."""
+    return Conflict(
+        f"The chord's callback cannot run, because the app {app!r} has no application to read "
+        "results with. Nothing was sent. Start the watch with -A, or give the app its application. "
+        "To run a task without the callback, add --force to its retry or its correction."
+    )
 
 
 def refusal(group: str, why: str, *, may_pass: bool = False) -> Conflict:
