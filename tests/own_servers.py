@@ -100,8 +100,8 @@ def rabbitmq_server(directory, *settings):
         "RABBITMQ_CONF_ENV_FILE": "/dev/null",
     }
 
-    def control(*arguments):
-        command = [str(scripts[-1] / "rabbitmqctl"), "-q", "-n", node, *arguments]
+    def control(*arguments, program="rabbitmqctl"):
+        command = [str(scripts[-1] / program), "-q", "-n", node, *arguments]
         done = subprocess.run(
             command, env=environment, check=True, capture_output=True, text=True, timeout=60
         )

@@ -14,11 +14,10 @@ import json
 from ast import literal_eval
 from collections.abc import Mapping
 from functools import lru_cache
-from shlex import join
 from typing import Any
-from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
+from urllib.parse import parse_qsl, unquote, urlencode, urlsplit, urlunsplit
 
-from cyme.models.broker import RABBITMQ
+from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.records import Broker
 from cyme.values import replace
 
@@ -26,7 +25,12 @@ _TLS_PREFIX = "ssl_"
 _MASTER_NAME = "master_name"
 #: The TLS options of py-amqp and redis-py that name files, without that prefix.
 _FILES = frozenset({"ca_certs", "ca_path", "cafile", "capath", "certfile", "keyfile"})
-_LOOPBACK = frozenset({"", "localhost", "127.0.0.1", "::1"})
+_TOOL_FILES = {
+    "ssl_ca_certs": "--cacert",
+    "ssl_ca_path": "--cacertdir",
+    "ssl_certfile": "--cert",
+    "ssl_keyfile": "--key",
+}
 
 #: The ``ssl`` module's numbers for the names that Celery and redis-py accept.
 _REQUIREMENTS = {
@@ -135,21 +139,39 @@ def result_url(broker: Broker) -> str:
     return urlunsplit(parts._replace(query="&".join(filter(None, (parts.query, needed)))))
 
 
-def tool_options(broker: Broker) -> str:
-    """Return the options with which a broker's own tools reach it. They ask for any password."""
-    host = broker.hostname or ""
-    if broker.kind is RABBITMQ:
-        return "" if host in _LOOPBACK else join(["-n", f"rabbit@{host}"])
-    if not host or broker.scheme not in {"redis", "rediss"}:
-        return ""
-    words = ["-h", host, "-p", str(broker.port)]
-    if broker.scheme == "rediss":
-        words.append("--tls")
+def tool_options(broker: Broker) -> tuple[str, ...]:
+    """Return the options with which ``redis-cli`` reaches a broker. It asks for any password.
+
+    There are none for Sentinel and for a list of URLs, which do not name the server in use.
+    """
+    if broker.kind is not REDIS or broker.scheme == "sentinel" or ";" in broker.url:
+        return ()
+    broker = with_absolute_paths(broker)
+    parts = urlsplit(broker.url)
+    words = ["-s", unquote(parts.path)]
+    if broker.port is not None:
+        words = ["-h", broker.hostname or "localhost", "-p", str(broker.port)]
+    ssl = literal_eval(broker.options.ssl)
+    if broker.scheme == "rediss" or ssl:
+        given = (ssl if isinstance(ssl, dict) else {}) | dict(parse_qsl(parts.query))
+        words += _tls_options(given)
     if broker.password:
         words.append("--askpass")
     if broker.userid:
         words += ["--user", broker.userid]
-    return join(words)
+    return tuple(words)
+
+
+def _tls_options(given: Mapping[str, object]) -> list[str]:
+    words = ["--tls"]
+    for name, option in _TOOL_FILES.items():
+        words += [option, str(given[name])] if given.get(name) else []
+    # Kombu verifies no certificate if the URL has no TLS options at all.
+    has_options = any(name.startswith(_TLS_PREFIX) for name in given)
+    required = given.get("ssl_cert_reqs", "required" if has_options else "none")
+    if not _REQUIREMENTS.get(str(required).lower(), required):
+        words.append("--insecure")
+    return words
 
 
 def _is_moved(broker: Broker, name: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import actions, kinds, waiting
@@ -15,6 +16,7 @@ from cyme.cli.printing import print_rows
 from cyme.cli.rows import infos
 from cyme.client.replies.releases import GroupVerdictInfo, ReleaseInfo, ShipmentInfo, VerdictInfo
 from cyme.models.status import ChangeState
+from cyme.text.retry_lines import retry_line
 from cyme.text.words import counted, first_few
 
 if TYPE_CHECKING:
@@ -308,6 +310,16 @@ def _progress(release: ReleaseInfo) -> str:
     if release.state == "running":
         return f"running: {release.updated} of {release.instances} instances have it"
     return f"{release.state}: {release.reason}"
+
+
+def name_retry(session: Session, release: ReleaseInfo) -> None:
+    """After a rollback, show the line that runs the tasks again which the release has failed."""
+    if release.state == "done" and release.undoes:
+        release = session.client.apps.of(release.app).releases.get(release.undoes).info
+    elif not (release.state == "reverted" and release.first):
+        return
+    line = retry_line(release.app, datetime.fromisoformat(release.created_at).timestamp())
+    session.info(f"'{line}' runs the tasks again that have failed since release {release.number}.")
 
 
 def goes_on(release: ReleaseInfo) -> str:

@@ -137,11 +137,19 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True):
 
 
 class TaskOptions(Struct, frozen=True, kw_only=True):
-    """How a worker has set a task up. ``queue`` is empty unless the task itself names one."""
+    """How a worker has set a task up.
+
+    Attributes:
+        has_backoff: Whether it has ``retry_backoff``, which applies only to ``autoretry_for``.
+        max_retries: None if it may retry for ever.
+        queue: Empty unless the task itself names one.
+    """
 
     acks_late: bool = False
     has_time_limit: bool = False
     has_backoff: bool = False
+    has_autoretry: bool = False
+    max_retries: int | None = None
     queue: str = ""
 
 
@@ -168,6 +176,7 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
         has_time_limit: Whether its pool has one for all tasks; None if it does not report that.
         main_bytes: The most memory that its main process has had.
         container: None for a plain worker, which does not report it.
+        least_slots: The minimum of its autoscaler; None if it has none.
     """
 
     tasks: Mapping[str, TaskOptions] = field(default_factory=dict)
@@ -177,14 +186,19 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     visibility_timeout_s: float | None = None
     main_bytes: int = 0
     container: Container | None = None
+    least_slots: int | None = None
 
 
 class StoredResults(Struct, frozen=True, kw_only=True):
-    """An estimate of the results in the largest database of a Redis."""
+    """An estimate of the results in the largest database of a Redis.
+
+    Attributes:
+        expires_s: The longest time that one of them has left; None if most never expire.
+    """
 
     database: int
     size_bytes: int
-    never_expire: bool
+    expires_s: int | None
 
 
 class StraySearch(Struct, frozen=True, kw_only=True):

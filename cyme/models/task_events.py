@@ -63,6 +63,7 @@ _CHAINED: Final = re.compile(
 )
 _DEATH: Final = re.compile(r"Worker exited prematurely: (signal \d+(?: \(\w+\))?|exitcode -?\d+)")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
+_RAISED_CLASS: Final = re.compile(r"^[\w.<>]{1,200}(?=: |$)", re.MULTILINE)
 
 
 class TaskEventKind(StrEnum):
@@ -380,6 +381,14 @@ def chain_in(traceback: str) -> list[str]:
 def cause_in(traceback: str) -> str:
     """Return the frames of the error behind a retry, without those of the handler that retries."""
     return traceback.rpartition(_NEXT_TRACEBACK)[0] or traceback
+
+
+def handled_class_in(traceback: str) -> str:
+    """Return the class of the error behind a retry with its module; empty if there is none."""
+    for cause in chain_in(traceback)[-2:-1]:
+        if match := _RAISED_CLASS.search(cause):
+            return match[0]
+    return ""
 
 
 def death_in(exception: str) -> str:

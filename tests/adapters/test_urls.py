@@ -49,15 +49,16 @@ def test_a_result_backend_over_tls_states_once_whether_it_verifies(url, added):
 @pytest.mark.parametrize(
     ("url", "options"),
     [
-        ("amqp://mq//", "-n rabbit@mq"),
-        ("amqp://localhost//", ""),
-        ("rediss://app:hush@cache/0", "-h cache -p 6379 --tls --askpass --user app"),
+        ("amqp://mq//", ""),
+        ("rediss://app:hush@cache/0", "-h cache -p 6379 --tls --insecure --askpass --user app"),
+        ("rediss://cache:7/0?ssl_ca_certs=/ca.pem", "-h cache -p 7 --tls --cacert /ca.pem"),
+        ("redis://one/0;redis://two/0", ""),
         ("sentinel://cache/0", ""),
-        ("redis+socket:///run/redis.sock", ""),
+        ("redis+socket:///run/redis.sock", "-s /run/redis.sock"),
     ],
 )
 def test_the_tools_of_a_broker_get_the_options_that_reach_it(url, options):
-    assert tool_options(Broker(url)) == options
+    assert " ".join(tool_options(Broker(url))) == options
 
 
 def test_two_sockets_are_two_brokers():

@@ -13,10 +13,10 @@ def marks_of(owner):
     return marks if isinstance(marks, list) else [marks]
 
 
-def stories():
-    """Yield the marks of each test in the files that name a feature."""
+def stories(marker):
+    """Yield the marks of each test in the files that use a marker."""
     for path in (ROOT / "tests/system").rglob("test_*.py"):
-        if "mark.feature(" in path.read_text():
+        if f"mark.{marker}(" in path.read_text():
             module = import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
             tests = (each for name, each in vars(module).items() if name.startswith("test_"))
             yield from ([*marks_of(module), *marks_of(each)] for each in tests)
@@ -38,6 +38,6 @@ def test_each_feature_has_a_story_that_runs_in_ci():
     features = {each.parent.name for each in ROOT.glob("cyme/features/*/__init__.py")}
     features |= {each.parent.name for each in ROOT.glob("cyme/hosting/*/use_cases.py")}
     named = set()
-    for marks in filter(runs_in_ci, stories()):
+    for marks in filter(runs_in_ci, stories("feature")):
         named.update(name for each in marks if each.name == "feature" for name in each.args)
     assert named == features

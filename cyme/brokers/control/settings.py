@@ -12,7 +12,10 @@ from cyme.brokers.answers import number_in, tasks_begun
 from cyme.models.inspection import Container, TaskOptions, WorkerSettings
 from cyme.worker_protocol.additions import CONTAINER_KEY
 
-_OPTIONS: Final = ("acks_late", "time_limit", "soft_time_limit", "retry_backoff", "queue")
+_OPTIONS: Final = (
+    *("acks_late", "time_limit", "soft_time_limit", "queue"),
+    *("retry_backoff", "max_retries", "autoretry_for"),
+)
 
 #: The questions, with their arguments.
 SETTINGS_QUESTIONS: Final[Mapping[str, Mapping[str, object]]] = {
@@ -21,8 +24,9 @@ SETTINGS_QUESTIONS: Final[Mapping[str, Mapping[str, object]]] = {
 }
 
 #: ``registered`` lists a task as ``name [acks_late=True time_limit=60]``, without options of None.
-_REGISTERED: Final = re.compile(r"(?P<name>.+?)(?: \[(?P<options>\w+=[^\]]*)\])?\Z")
-_OFF: Final = frozenset({"False", "0", "0.0"})
+_REGISTERED: Final = re.compile(r"(?P<name>.+?)(?: \[(?P<options>\w+=.*)\])?\Z")
+_OFF: Final = frozenset({"False", "0", "0.0", "()", "[]"})
+_COUNT: Final = re.compile(r"[0-9]{1,9}")
 
 _KIB: Final = 1024
 
@@ -41,16 +45,21 @@ def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
         visibility_timeout_s=number_in(stats, "broker", "transport_options", "visibility_timeout"),
         main_bytes=_KIB * (number_in(stats, "rusage", "maxrss") or 0),
         container=_container(stats),
+        least_slots=number_in(stats, "autoscaler", "min"),
     )
 
 
 def _options(text: str) -> TaskOptions:
     pairs = (each.partition("=") for each in text.split())
-    given = {name: value for name, _, value in pairs if value not in _OFF}
+    reported = {name: value for name, _, value in pairs}
+    given = {name: value for name, value in reported.items() if value not in _OFF}
+    max_retries = reported.get("max_retries", "")
     return TaskOptions(
         acks_late="acks_late" in given,
         has_time_limit=not given.keys().isdisjoint({"time_limit", "soft_time_limit"}),
         has_backoff="retry_backoff" in given,
+        has_autoretry="autoretry_for" in given,
+        max_retries=int(max_retries) if _COUNT.fullmatch(max_retries) else None,
         queue=given.get("queue", ""),
     )
 

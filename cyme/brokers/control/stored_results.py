@@ -42,7 +42,7 @@ def _estimate(client: Any) -> StoredResults | None:
     return StoredResults(
         database=database,
         size_bytes=sum(filter(None, sizes)) * databases[largest]["keys"] // SAMPLE_KEYS,
-        never_expire=2 * times.count(_NO_EXPIRY) > len(times),
+        expires_s=None if 2 * times.count(_NO_EXPIRY) > len(times) else max(0, *times),
     )
 
 

@@ -166,6 +166,7 @@ def finish(session: Session, release: ReleaseInfo, goal: str, *, dry_run: bool) 
         release = releases.follow(session, release, session.given.wait_timeout_s)
         if release.kind == "deploy" and release.state == "done":
             performance.warn_of_regressions(session, release)
+        releases.name_retry(session, release)
     elif session.given.local and not dry_run and not release.ended_at:
         session.info(
             f"The release continues when the branch runs. 'cyme wait app {release.app}' waits "

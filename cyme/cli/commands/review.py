@@ -19,8 +19,7 @@ from cyme.text.words import counted
 @command(
     "review",
     "Name the mistakes that the traffic of the last week shows, before they do harm. Each item has "
-    "its evidence, its distance to the harm, and a line that cures it. A setting alone is never an "
-    "item.",
+    "its evidence, its distance to the harm, and its cure. A setting alone is never an item.",
     """
     cyme review
     cyme review -a shop --passed                also list the checks that have passed
@@ -62,9 +61,11 @@ def _item_lines(session: Session, item: ReviewItemInfo, *, names_app: bool) -> I
     yield session.painted(one_line(doubt + item.reason + app), Paint.BUSY)
     for sentence in (*item.evidence, item.distance):
         yield f"  {one_line(sentence)}"
-    yield f"  -> {session.painted(one_line(item.cure), Paint.BOLD)}"
+    for line in item.cure.splitlines():
+        yield f"  -> {session.painted(one_line(line), Paint.BOLD)}"
     yield f"  {one_line(item.advice)}"
-    yield f"  To accept it: {one_line(join(['cyme', 'mute', item.check, item.subject]))} --for 30d"
+    mute = ["cyme", "mute", item.check, item.subject, *(["-a", item.app] if app else [])]
+    yield f"  To accept it: {one_line(join(mute))} --for 30d"
 
 
 def _unknown_lines(unknown: Sequence[UnknownCheckInfo]) -> Iterator[str]:

@@ -273,7 +273,8 @@ class ReviewItemInfo(TypedInfo):
     """A mistake, what shows it, how near its harm is, and the line that cures it.
 
     ``check``, ``app`` and ``subject`` name it, also for a mute. ``advice`` says where the ``cure``
-    belongs.
+    belongs. If Cyme lacks the facts for a line that works, ``cure`` is empty and ``advice``
+    describes it.
     """
 
     check: str

@@ -9,6 +9,7 @@ from cyme.models.task_events import (
     TaskEventKind,
     call_in,
     cause_in,
+    handled_class_in,
     unregistered_name,
 )
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
@@ -37,6 +38,7 @@ def ending_of_event(
         is_retried=state == "RETRY",
         group=group,
         is_expected=event.is_expected,
+        handled_class=handled_class_in(event.traceback) if state == "RETRY" else "",
     )
 
 

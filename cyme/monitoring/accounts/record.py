@@ -63,6 +63,7 @@ class Ending(Struct, frozen=True, gc=False):
     is_retried: bool = False
     group: str = ""
     is_expected: bool = False
+    handled_class: str = ""
 
 
 class Kind(Struct, array_like=True):
@@ -75,6 +76,7 @@ class Kind(Struct, array_like=True):
         pause_s: How long a task waited for its retry after it; None if none has run again.
         bursts_s: The lengths of its latest streaks that have ended.
         is_expected: Whether the task had it in its ``throws`` when it last failed with it.
+        handled_class: The class, with its module, that the task caught before its latest retry.
     """
 
     place: str
@@ -87,6 +89,7 @@ class Kind(Struct, array_like=True):
     pause_s: float | None = None
     bursts_s: tuple[float, ...] = ()
     is_expected: bool = False
+    handled_class: str = ""
 
     @property
     def nature(self) -> Nature:
@@ -415,7 +418,9 @@ def _describe_kind(record: Account, key: str, ending: Ending, now: float) -> Non
     kind.last_at = now
     kind.exception = ending.exception
     kind.task = ending.uuid
-    if not ending.is_retried:
+    if ending.is_retried:
+        kind.handled_class = ending.handled_class
+    else:
         kind.is_expected = ending.is_expected
     kind.workers.pop(ending.worker, None)
     kind.workers[ending.worker] = now

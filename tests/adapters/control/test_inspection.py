@@ -94,7 +94,7 @@ def test_stored_results_are_estimated_from_the_results_in_a_sample(redis, inspec
     sample = cycle(["celery-task-meta-u1", "session", None, "session", "session"])
     redis.replies |= {"RANDOMKEY": lambda: next(sample), "MEMORY": 100, "TTL": -1}
     estimate = inspections.stored_results(REDIS, timeout_s=T)
-    assert estimate == StoredResults(database=0, size_bytes=1_000, never_expire=True)
+    assert estimate == StoredResults(database=0, size_bytes=1_000, expires_s=None)
 
 
 @pytest.mark.parametrize("keys", [{}, {"session": ""}])

@@ -4,7 +4,6 @@ from uuid import UUID
 
 import pytest
 
-from cyme.brokers.urls import tool_options
 from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.doubled_runs import beats_behind
@@ -19,7 +18,6 @@ from cyme.features.diagnosis.rules.inputs import (
 from cyme.models.broker import REDIS
 from cyme.models.inspection import RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
-from cyme.models.records import Broker
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
@@ -405,20 +403,6 @@ def test_a_disabled_addition_is_named_and_is_no_finding():
     diagnosis = diagnose(idle(lacking("w1", limits="in other words")))
     assert not diagnosis.findings
     assert "w1 runs without the addition limits (disabled_additions)." in diagnosis.summary
-
-
-@pytest.mark.parametrize(
-    ("url", "address"),
-    [
-        ("redis://cache/1", "-h cache -p 6379"),
-        ("rediss://ada:hush@cache:7/1", "-h cache -p 7 --tls --askpass --user ada"),
-        ("redis+socket:///run/redis.sock", ""),
-        ("amqp://ada:hush@mq//", "-n rabbit@mq"),
-        ("amqp://localhost//", ""),
-    ],
-)
-def test_the_command_of_a_broker_has_its_address_and_no_password(url, address):
-    assert tool_options(Broker(url)) == address
 
 
 def test_one_command_continues_each_broken_workflow_once():

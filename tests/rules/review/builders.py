@@ -35,13 +35,13 @@ class Past:
             self._at += every_s - 1
         return self
 
-    def raises(self, exception, times=1, *, retries=0, then=""):
+    def raises(self, exception, times=1, *, retries=0, then="", handled_class=""):
         """Let tasks raise, retry so often, and then succeed or raise ``then``."""
         for _ in range(times):
             uuid = self._new_id()
             for _ in range(retries):
                 self._accounts.add_work(Origin(self._series, ""), Work(repeated=1), self._at)
-                self._end(uuid, exception=exception, is_retried=True)
+                self._end(uuid, exception=exception, is_retried=True, handled_class=handled_class)
             if retries and not then:
                 self._accounts.add_work(Origin(self._series, ""), Work(repeated=1), self._at)
             self._end(uuid, exception=then if retries else exception)

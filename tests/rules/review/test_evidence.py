@@ -87,7 +87,8 @@ def test_a_periodic_run_that_has_not_started_hides_no_overlap():
 
 
 def test_the_item_about_retries_names_an_error_that_was_retried():
-    past = Past().raises(AWAY, 8, retries=3).raises("ConnectionResetError('reset')")
+    past = Past().raises(AWAY, 8, retries=3, handled_class="ConnectionError")
+    past.raises("ConnectionResetError('reset')")
     item = of(Check.RETRY_WITHOUT_BACKOFF, task(past, retried=retried(0, 2, 4, 6)))
     assert "autoretry_for=(ConnectionError,)" in item.cure
     assert item.distance.startswith("The retries load the service")

@@ -16,17 +16,17 @@ LATE = {"acks_late": True}
 
 
 def drops(*used_mib, every_s=60.0, **info):
-    info = {"max_bytes": 100 * MIB, "policy": "allkeys-lru"} | info
+    info = {"max_bytes": 100 * MIB, "policy": "allkeys-lru", "machine_bytes": 999 * MIB} | info
     return looks(*(RedisInfo(used_bytes=it * MIB, **info) for it in used_mib), every_s=every_s)
 
 
-def of_redis(*used_mib, results=None, **info):
-    broker = {"drops": drops(*used_mib, **info), "address": "-h r"}
+def of_redis(*used_mib, results=None, address=("-h", "r"), **info):
+    broker = {"drops": drops(*used_mib, **info), "address": address}
     return outcome(Check.REDIS_FILLING, facts(broker=broker, results=results))
 
 
 def test_results_that_fill_a_redis():
-    results = StoredResults(database=1, size_bytes=25 * MIB, never_expire=True)
+    results = StoredResults(database=1, size_bytes=25 * MIB, expires_s=None)
     item = of_redis(10, 20, 30, results=results)
     assert "30% of its maxmemory, and evicts waiting tasks (allkeys-lru)" in item.reason
     assert item.evidence[1:] == (
@@ -34,24 +34,40 @@ def test_results_that_fill_a_redis():
         "Results take about 25M, and never expire.",
     )
     assert item.distance == "At this rate, it is full in 7 min."
-    assert item.cure == "app.conf.result_expires = 200"
+    assert item.cure == "app.conf.result_expires = app.conf.CELERY_RESULT_EXPIRES = 200"
     assert item.advice.endswith("sed 's/.*/EXPIRE & 200/' | redis-cli -h r -n 1")
     assert of_redis(45, 45, 85, results=results, max_bytes=50 * MIB).cure.startswith("redis-cli")
     assert of_redis(45, results=results, max_bytes=50 * MIB).cure.endswith("= 3600")
 
 
+def test_the_cure_shortens_an_expiry_that_is_short_already():
+    results = StoredResults(database=0, size_bytes=80 * MIB, expires_s=400)
+    assert of_redis(90, results=results).cure.endswith("= 100")
+
+
+def test_a_redis_without_a_known_address_gets_no_command():
+    results = StoredResults(database=0, size_bytes=80 * MIB, expires_s=None)
+    for item in (of_redis(90, results=results, address=()), of_redis(90, address=())):
+        assert "redis-cli" not in item.cure + item.advice
+
+
+RAISE = "redis-cli -h r config set maxmemory 200mb"
+
+
 @pytest.mark.parametrize(
     ("info", "harm", "cure"),
     [
-        ({"policy": "noeviction"}, "refuses new tasks", "config set maxmemory 200mb"),
-        ({"policy": "volatile-lru"}, "evicts results and then", "config set maxmemory 200mb"),
-        ({"max_bytes": 0, "machine_bytes": 100 * MIB}, "the system kills it", "--bigkeys"),
+        ({"policy": "noeviction"}, "refuses new tasks", RAISE),
+        ({"policy": "volatile-lru"}, "evicts results and then", RAISE),
+        ({"machine_bytes": 150 * MIB}, "evicts waiting tasks", ""),
+        ({"address": ()}, "evicts waiting tasks", ""),
+        ({"max_bytes": 0, "machine_bytes": 100 * MIB}, "the system kills it", ""),
     ],
 )
 def test_a_redis_that_is_nearly_full(info, harm, cure):
     item = of_redis(88, **info)
     assert harm in item.reason
-    assert (item.distance, item.cure) == ("A backlog of 12M fills it.", f"redis-cli -h r {cure}")
+    assert (item.distance, item.cure) == ("A backlog of 12M fills it.", cure)
 
 
 def test_a_backlog_and_a_trend_that_is_too_short_for_a_forecast_are_no_item():
@@ -96,6 +112,15 @@ def test_a_run_counts_only_if_it_is_acknowledged_late():
     assert item.distance.startswith("That is past the limit")
 
 
+@pytest.mark.parametrize(
+    ("broker", "timeout"), [({}, "visibility_timeout"), ({"kind": RABBITMQ}, "consumer_timeout")]
+)
+def test_no_line_makes_a_task_acknowledge_later_than_its_broker_allows(broker, timeout):
+    item = near(Check.EARLY_ACK, worker(stop_timeout_s=10), run_s=4000, **broker)
+    assert (item.cure, f"First raise the {timeout}" in item.advice) == ("", True)
+    assert near(Check.EARLY_ACK, worker(stop_timeout_s=10), run_s=60, **broker).cure
+
+
 def test_each_broker_has_only_its_own_timeout():
     assert near(Check.VISIBILITY_TIMEOUT_NEAR, worker(), kind=RABBITMQ) is False
     assert near(Check.CONSUMER_TIMEOUT_NEAR, worker()) is False
@@ -105,7 +130,7 @@ def test_each_broker_has_only_its_own_timeout():
 def test_a_countdown_near_the_consumer_timeout():
     own = worker(scheduled(1500))
     item = near(Check.CONSUMER_TIMEOUT_NEAR, own, kind=RABBITMQ)
-    assert "consumer_timeout, 3000000" in item.cure
+    assert "consumer_timeout, max(3000000," in item.cure
     assert near(Check.CONSUMER_TIMEOUT_NEAR, worker(scheduled(600)), kind=RABBITMQ) is True
     newer = {"rabbitmq_version": (4, 3)}
     assert "quorum queue" in near(Check.CONSUMER_TIMEOUT_NEAR, own, kind=RABBITMQ, broker=newer)
@@ -120,11 +145,12 @@ def test_a_delivery_that_has_outlasted_the_default_shows_a_raised_timeout():
 # --- containers ----------------------------------------------------------------------------------
 
 
-def contained(peak_mib=None, slots=8, is_plain=True, **limits):
+def contained(peak_mib=None, slots=8, is_plain=True, least=None, **limits):
     own = worker(
         slots=slots,
         is_plain=is_plain,
         container=Container(**limits),
+        least_slots=least,
         main_bytes=60 * MIB,
         model={"group": "mails"},
     )
@@ -137,7 +163,9 @@ def test_more_processes_than_the_quota_carries():
     item = contained(**throttled)
     assert (item.subject, item.cure) == ("mails", "--concurrency 2")
     assert item.reason == "w1 has 8 processes and a quota of 1.5 CPU."
-    assert contained(is_plain=False, **throttled).cure == "cyme autoscale w1 2 1"
+    assert contained(least=1, **throttled).cure == "--autoscale 2,1"
+    assert contained(is_plain=False, least=1, **throttled).cure == "cyme autoscale w1 2 1"
+    assert contained(is_plain=False, least=8, **throttled).cure == "cyme autoscale w1 2 2"
     assert contained(slots=2, **throttled) is True
     assert contained(**throttled | {"throttled": 100}) is True  # its tasks wait for others
 

@@ -54,14 +54,14 @@ def test_first_attempts_that_miss_a_row():
     past = Past().raises(MISSING, 3, retries=1).runs(1, 6).raises(MISSING, 3, retries=1)
     item = of(Check.SENT_BEFORE_COMMIT, task(past))
     assert item.evidence == (f"6 of 12 tasks raised {MISSING}.", "6 of them succeeded at a retry.")
-    assert item.cure == "transaction.on_commit(lambda: mail.delay(...))"
+    assert not item.cure  # Cyme knows neither the call nor its transaction
     assert of(Check.SENT_BEFORE_COMMIT, task(past.runs(1, 3))) is not True
     assert of(Check.SENT_BEFORE_COMMIT, task(past.runs(1, 20))) is True
 
 
-def test_the_cure_fits_sqlalchemy():
+def test_the_error_of_sqlalchemy_counts_too():
     past = Past().raises("NoResultFound('No row was found')", 5, retries=1)
-    assert of(Check.SENT_BEFORE_COMMIT, task(past)).cure == "session.commit(); mail.delay(...)"
+    assert of(Check.SENT_BEFORE_COMMIT, task(past)).subject == "mail"
 
 
 def test_rows_that_stay_missing_and_other_cured_errors_are_no_item():
@@ -114,14 +114,14 @@ def test_short_tasks_that_wait_while_a_long_one_fills_the_slots():
     assert item.reason == "mail takes 0.1 s, and waits behind export, which takes 60 s."
     assert "5 recent runs of mail waited for about 50 s" in item.evidence[0]
     assert (item.subject, item.cure) == ("export", '@app.task(queue="slow")')
-    assert "celery -A APP worker -Q slow" in item.advice
+    assert "only slow in its option -Q" in item.advice
 
 
 def test_the_queue_for_the_long_task_is_a_new_one():
     shared = worker(is_plain=False)
     shared = replace(shared, facts=replace(shared.facts, queues=frozenset({"slow"})))
     item = of(Check.SHORT_BEHIND_LONG, *mixed(shared, [run(101, 60), run(100, 60)]))
-    assert "cyme create instance -a shop --queues slow-export" in item.advice
+    assert "cyme create instance -a shop --queues slow-2" in item.advice
 
 
 def test_a_wait_with_another_cause_and_a_long_task_that_has_moved_are_no_item():
@@ -151,7 +151,8 @@ def every(period_s, run_s, **more):
 def test_a_timer_whose_runs_overlap():
     item = of(Check.PERIODIC_OVERLAP, task(Past("sync").runs(80), runs=every(60, 80)))
     assert item.reason == "sync comes every 60 s, and runs for up to 80 s."
-    assert (item.cure, item.is_certain) == ('"schedule": 200,', False)
+    assert (item.cure, item.is_certain) == ("", False)
+    assert "at least 3 min between two runs" in item.advice
 
 
 def test_a_restart_of_beat_hides_no_overlap_and_a_longer_interval_ends_it():
@@ -159,6 +160,12 @@ def test_a_restart_of_beat_hides_no_overlap_and_a_longer_interval_ends_it():
     assert of(Check.PERIODIC_OVERLAP, task(past, runs=[*before, run(400, 80)])).subject == "sync"
     slower = [*before, run(400, 80), run(200, 80)]
     assert of(Check.PERIODIC_OVERLAP, task(past, runs=slower)) is True
+
+
+@pytest.mark.parametrize(("is_interval", "cure"), [(True, '"schedule": 200,'), (False, "")])
+def test_an_interval_does_not_replace_a_crontab(is_interval, cure):
+    sync = task(Past("sync").runs(80), runs=every(60, 80), entry=BeatEntry(60, is_interval))
+    assert of(Check.PERIODIC_OVERLAP, sync).cure == cure
 
 
 def test_a_schedule_of_cyme_has_a_command_that_cures_it():
@@ -217,11 +224,56 @@ def test_an_outage_that_is_answered_at_a_fixed_pace():
     mail = task(past, retried=retried(0, 2, 4, 6))
     item = of(Check.RETRY_WITHOUT_BACKOFF, mail)
     assert item.reason == "mail retries every 2 s, without back-off."
-    assert "autoretry_for=(ConnectionError,), retry_backoff=True" in item.cure
     failed = replace(mail, retried=retried(0, 2, 4, 6, has_failed=True))
     assert "run out after 6 s, and 8 recent" in of(Check.RETRY_WITHOUT_BACKOFF, failed).distance
-    cured = replace(mail, workers=[worker(options={"has_backoff": True})])
-    assert of(Check.RETRY_WITHOUT_BACKOFF, cured) is True
+
+
+def retrying(handled_class, starts=(0, 1, 2, 3), started_at=1000.0, **options):
+    own = worker(options={"max_retries": 3} | options, model={"started_at": started_at})
+    past = Past().raises(AWAY, 8, retries=3, handled_class=handled_class)
+    return of(Check.RETRY_WITHOUT_BACKOFF, task(past, own, retried=retried(*starts)))
+
+
+def test_the_cure_imports_the_error_of_a_library_under_a_name_that_hides_no_other():
+    assert retrying("redis.exceptions.ConnectionError").cure.splitlines() == [
+        "from redis.exceptions import ConnectionError as RedisConnectionError",
+        "@app.task(autoretry_for=(RedisConnectionError,), retry_backoff=True, max_retries=10)",
+    ]
+    assert retrying("ConnectionError").cure.startswith("@app.task(autoretry_for=(ConnectionError,)")
+
+
+@pytest.mark.parametrize(
+    "module", ["shop.Client", "shop.call.<locals>", "botocore.errorfactory", "shop;x"]
+)
+def test_an_error_that_nobody_can_import_gets_a_sentence(module):
+    item = retrying(f"{module}.ConnectionError")
+    assert (item.cure, "import the error's class" in item.advice) == ("", True)
+
+
+@pytest.mark.parametrize("handled_class", ["", "KeyError"])
+def test_an_error_that_the_task_has_not_caught_gets_a_sentence(handled_class):
+    assert not retrying(handled_class).cure
+
+
+@pytest.mark.parametrize(
+    ("how", "options"),
+    [
+        ({"starts": (0, 5, 10, 15)}, "retry_backoff=5, max_retries=10"),
+        ({"starts": range(21)}, "retry_backoff=True, max_retries=20"),
+        ({"max_retries": 50}, "retry_backoff=True, max_retries=50"),
+        ({"max_retries": None}, "retry_backoff=True"),
+    ],
+)
+def test_the_cure_keeps_the_errors_the_pause_and_the_retries_of_the_task(how, options):
+    assert retrying("ConnectionError", has_autoretry=True, **how).cure == f"@app.task({options})"
+
+
+def test_an_option_that_has_no_effect_is_no_back_off():
+    assert "ignores retry_backoff" in retrying("ConnectionError", has_backoff=True).advice
+    both = {"has_backoff": True, "has_autoretry": True}
+    assert retrying("ConnectionError", started_at=-1.0, **both).cure == ""
+    assert retrying("ConnectionError", **both) is True  # the retries were those of earlier code
+    assert retrying("ConnectionError", (0, 1, 3, 4), started_at=-1.0, **both) is True
 
 
 def test_attempts_that_the_history_has_dropped_are_no_pause():

@@ -5,12 +5,12 @@ minute or two, so they run only on request: ``pytest -m soak tests/system/tasks/
 """
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
 import time
 from contextlib import ExitStack, suppress
-from pathlib import Path
 from uuid import uuid4
 
 import celery
@@ -24,7 +24,7 @@ from cyme.worker_protocol.rabbitmq import version_of
 from tests.own_servers import answers, free_port, redis_server
 from tests.system.branches import clean_environment
 from tests.system.command import Cyme
-from tests.system.environments import environment
+from tests.system.environments import environment, oldest_celery
 from tests.system.marks import RABBITMQ, REDIS, only_on
 from tests.waiting import eventually
 
@@ -97,9 +97,13 @@ class Site:
 
     def paste(self, cure):
         code = (self.room / "shop.py").read_text()
-        cured = code.replace(MISTAKEN, cure) if cure.startswith("@") else f"{code}\n{cure}\n"
+        cured = code.replace(MISTAKEN, cure) if "@app" in cure else f"{code}\n{cure}\n"
         assert cured != code
         (self.room / "shop.py").write_text(cured)
+
+    def run(self, line):
+        for command in line.split(" && "):
+            Cyme()("--url", self.branch.url, *shlex.split(command)[1:])
 
     def has_passed(self, check, timeout_s=90):
         def is_cured():
@@ -136,6 +140,7 @@ def careful(order): read(order)
 
 
 @pytest.mark.feature("review")
+@pytest.mark.cure("sent-before-commit")
 def test_a_task_that_is_sent_before_the_commit(site, empty_broker_url):
     site.open(empty_broker_url, ROWS).worker()
     for order in range(6):
@@ -145,14 +150,14 @@ def test_a_task_that_is_sent_before_the_commit(site, empty_broker_url):
         (site.room / f"order-{order}").touch()
         site.send("careful", order)
     item = site.the_item("sent-before-commit", "shop.confirm")
-    assert item.cure == "transaction.on_commit(lambda: confirm.delay(...))"
 
     cyme, url = Cyme(), site.branch.url
     assert "'cyme review' names 1 mistake" in eventually(
         lambda: (ran := cyme("--url", url, "why", code=None)).code == 0 and ran.err
     )
-    assert item.cure in cyme("--url", url, "review", "--fail", code=1).out
-    cyme("--url", url, "mute", item.check, item.subject)
+    printed = cyme("--url", url, "review", "--fail", code=1).out
+    assert (item.advice in printed, "->" in printed) == (True, False)
+    site.run(printed.partition("To accept it: ")[2].partition("\n")[0])
     assert "Muted for" in cyme("--url", url, "review", "--fail").out
     cyme("--url", url, "unmute", item.check)
 
@@ -179,6 +184,7 @@ def careful(seconds): time.sleep(seconds)
     ids=["plain, killed", "attached, killed after TERM"],
     indirect=["empty_broker_url"],
 )
+@pytest.mark.cure("early-ack")
 def test_a_task_that_is_lost_with_its_workers(site, empty_broker_url, is_warned, options):
     worker = site.open(empty_broker_url, EXPORTS).worker("-c", "3", *options)
     site.send("export", 1)
@@ -206,6 +212,7 @@ def render(): return os.urandom(20_000).hex()
 
 
 @soak
+@pytest.mark.cure("redis-filling")
 def test_results_that_fill_a_redis(site, room):
     port = free_port()
     options = ("--maxmemory", "24mb", "--maxmemory-policy", "allkeys-lru")
@@ -239,6 +246,7 @@ def careful(): pass
 
 
 @soak
+@pytest.mark.cure("visibility-timeout-near")
 def test_a_countdown_near_the_visibility_timeout(site, redis_url):
     worker = site.open(redis_url, REMINDERS).worker()
     site.send("remind", countdown=50)
@@ -254,7 +262,7 @@ def test_a_countdown_near_the_consumer_timeout(site, rabbitmq_url):
     site.send("remind", countdown=1500)
     site.send("careful", countdown=600)
     item = site.the_item("consumer-timeout-near", "shop.remind")
-    assert "consumer_timeout, 3000000" in item.cure
+    assert "consumer_timeout, max(3000000," in item.cure
 
 
 FETCHES = """
@@ -267,6 +275,7 @@ def careful(seconds): time.sleep(seconds)
 
 @soak
 @only_on(REDIS, "empty_broker_url")
+@pytest.mark.cure("no-time-limit")
 def test_a_task_without_a_time_limit_that_hangs(site, empty_broker_url):
     worker = site.open(empty_broker_url, FETCHES).worker()
     for name in ("fetch", "careful"):
@@ -291,6 +300,7 @@ def order(): export.delay()
 
 @soak
 @only_on(RABBITMQ, "empty_broker_url")
+@pytest.mark.cure("short-behind-long")
 def test_short_tasks_behind_a_long_one(site, empty_broker_url):
     worker = site.open(empty_broker_url, MIXED).worker()
     for rounds in (1, 2):
@@ -299,7 +309,7 @@ def test_short_tasks_behind_a_long_one(site, empty_broker_url):
         site.send("mail", times=5)
         site.wait_for("SUCCESS", 7 * rounds)
     item = site.the_item("short-behind-long", "shop.export")
-    assert "worker -Q slow" in item.advice
+    assert "only slow in its option -Q" in item.advice
     site.paste(item.cure)
     site.worker("-Q", "slow")
     site.replace(worker)
@@ -321,8 +331,10 @@ def careful(): time.sleep(1)
 
 @soak
 @only_on(REDIS, "empty_broker_url")
+@pytest.mark.cure("periodic-overlap")
 def test_periodic_runs_that_overlap(site, empty_broker_url):
-    site.open(empty_broker_url, SYNCS).worker("-c", "4")
+    site.open(empty_broker_url, SYNCS, "--watch-app", "shop", "--workdir", str(site.room))
+    site.worker("-c", "4")
     beat = site.celery("beat")
     item = site.the_item("periodic-overlap", "shop.sync")
     file = site.room / "shop.py"
@@ -345,6 +357,7 @@ def careful(): pass
 
 
 @soak
+@pytest.mark.cure("interval-never-due")
 def test_an_interval_that_is_longer_than_the_life_of_its_beat(site, redis_url):
     site.open(redis_url, SWEEPS, "--watch-app", "shop", "--workdir", str(site.room))
     site.worker()
@@ -357,43 +370,75 @@ def test_an_interval_that_is_longer_than_the_life_of_its_beat(site, redis_url):
         return site.items()
 
     eventually(lambda: deploy(uuid4().hex), 150)
-    item = site.the_item("interval-never-due", "shop.sweep")
-    eventually(lambda: not deploy(Path(item.cure.split()[-1]).name), 90)
+    assert "--schedule" in site.the_item("interval-never-due", "shop.sweep").advice
+    eventually(lambda: not deploy("on-a-volume"), 90)
 
 
 CHARGES = """
-def call_provider():
+import {library}
+def call_provider(order):
+    with open(f"order-{{order}}", "a") as attempts:
+        print(file=attempts)
     if Path("outage").exists():
-        raise ConnectionError("the provider is away")
-@app.task()
-def charge():
-    try:
-        call_provider()
-    except ConnectionError as error:
-        if not hasattr(charge, "retry_backoff"):
-            raise charge.retry(exc=error, countdown=1)
-        raise
+        raise {error}("the provider is away")
+@app.task({options})
+def charge(order):
+    {body}
 @app.task(bind=True, max_retries=5)
 def careful(self):
     try:
-        call_provider()
-    except ConnectionError as error:
+        call_provider("careful")
+    except Exception as error:
         raise self.retry(exc=error, countdown=2**self.request.retries)
 """
+OWN_RETRY = """try: call_provider(order)
+    except Exception as error: raise charge.retry(exc=error, countdown=1)"""
+NO_RETRY = "call_provider(order)"
 
 
-@soak
-@only_on(RABBITMQ, "empty_broker_url")
-def test_retries_without_backoff(site, empty_broker_url):
-    worker = site.open(empty_broker_url, CHARGES).worker()
+@pytest.mark.cure("retry-without-backoff")
+@pytest.mark.parametrize(
+    ("error", "options", "how"),
+    [
+        pytest.param("requests.ConnectionError", "retry_backoff=True", {}, marks=pytest.mark.long),
+        pytest.param("redis.ConnectionError", "", {"pool": "threads"}, marks=soak),
+        pytest.param("ConnectionError", "", {"attached": True}, marks=soak),
+        pytest.param("redis.ConnectionError", "", {"is_old": True}, marks=soak),
+        pytest.param(
+            "requests.ConnectionError",
+            "autoretry_for=[OSError], default_retry_delay=1",
+            {},
+            marks=soak,
+        ),
+    ],
+    ids=["idle option", "threads", "attached", "oldest Celery", "autoretry"],
+)
+def test_retries_without_backoff(site, redis_url, error, options, how):
+    has_autoretry = "autoretry_for" in options
+    library = error.rpartition(".")[0] or "os"
+    body = NO_RETRY if has_autoretry else OWN_RETRY
+    code = CHARGES.format(library=library, error=error, options=options, body=body)
+    words = ["-P", how.get("pool", "prefork"), "--without-mingle"]
+    words += ["--include", "cyme.attach"] if how.get("attached") else []
+    python = oldest_celery() if how.get("is_old") else sys.executable
+    worker = site.open(redis_url, code).worker(*words, python=python)
     (site.room / "outage").touch()
-    for name in ("charge", "careful"):
-        site.send(name, times=12)
+    site.send("careful", times=12)
+    site.send("charge", 1, times=12)
     site.wait_for("FAILURE", 12)
     (site.room / "outage").unlink()
     site.wait_for("SUCCESS", 12)
-    site.paste(site.the_item("retry-without-backoff", "shop.charge").cure)
-    site.replace(worker)
+    cure = site.the_item("retry-without-backoff", "shop.charge").cure
+
+    if has_autoretry:
+        cure = cure.replace("@app.task(", f"@app.task({options}, ")
+    cured = code.replace(f"@app.task({options})", cure).replace(OWN_RETRY, NO_RETRY)
+    (site.room / "shop.py").write_text(HEAD + cured)
+    site.replace(worker, *words, python=python)
+    (site.room / "outage").touch()
+    site.send("charge", 2)
+    attempts = site.room / "order-2"
+    eventually(lambda: attempts.exists() and len(attempts.read_text()) > 2)
     assert site.has_passed("retry-without-backoff")
 
 
@@ -414,8 +459,9 @@ LIMITS = {
 
 
 @soak
-@pytest.mark.parametrize("controller", LIMITS)
-def test_more_processes_than_a_container_can_carry(site, redis_url, controller):
+@pytest.mark.parametrize(("controller", "size"), [("cpu", "-c4"), ("memory", "--autoscale=4,1")])
+@pytest.mark.cure("too-many-processes")
+def test_more_processes_than_a_container_can_carry(site, redis_url, controller, size):
     """It needs root, and version 1 of control groups."""
     file, limit, task, times = LIMITS[controller]
     group = control_group(controller) / f"cyme-test-{uuid4().hex[:8]}"
@@ -430,16 +476,17 @@ def test_more_processes_than_a_container_can_carry(site, redis_url, controller):
         (group / "cpu.shares").write_text(str(100 * 1024))
     inside = {"before": ("sh", "-c", f'echo $$ > {group}/cgroup.procs; exec "$@"', "sh")}
     attached = ("--include", "cyme.attach")
-    worker = site.open(redis_url, LOADS).worker(*attached, "-c", "4", **inside)
+    worker = site.open(redis_url, LOADS).worker(*attached, size, **inside)
     for rounds in (1, 2, 3):
         site.send(task, times=times)
         site.wait_for("SUCCESS", rounds)
     item = site.the_item("too-many-processes", "celery")
-    site.replace(worker, *attached, *item.cure.split(), **inside)
+    site.replace(worker, *attached, size, *item.cure.split(), **inside)
     assert site.has_passed("too-many-processes")
 
 
 @soak
+@pytest.mark.cure("celery-too-old")
 def test_a_celery_that_the_next_rabbitmq_refuses(site, rabbitmq_url):
     """It needs a RabbitMQ from 4.0 to 4.2, which ``CYME_TEST_RABBITMQ`` may name."""
     with kombu.Connection(rabbitmq_url) as connection:
@@ -448,6 +495,6 @@ def test_a_celery_that_the_next_rabbitmq_refuses(site, rabbitmq_url):
     python = environment("celery-5.5", sys.executable, ["celery==5.5.3"])
     worker = site.open(rabbitmq_url, "").worker(python=python)
     item = site.the_item("celery-too-old", site.client.workers()[0].broker)
-    assert item.cure == "pip install 'celery>=5.7'"
+    assert "Require Celery 5.7 or later" in item.advice
     site.replace(worker)
     assert site.has_passed("celery-too-old")

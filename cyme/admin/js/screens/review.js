@@ -54,7 +54,7 @@ function itemRow(/** @type {Schema.ReviewItemReply} */ item, /** @type {Context}
       { class: "evidence" },
       [...item.evidence, item.distance].map((text) => h("li", {}, text)),
     ),
-    code(item.cure, { copy: true }),
+    item.cure && code(item.cure, { copy: true }),
     h("p", { class: "quiet wrap-anywhere" }, item.advice),
     h(
       "p",

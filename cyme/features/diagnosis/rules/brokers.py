@@ -9,15 +9,18 @@ from cyme.errors import FailureKind
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import BackendFault, Facts
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
+from cyme.models.broker import Broker
 from cyme.models.inspection import StrayQueue
 from cyme.text.words import counted, does, duration, listed
+
+ON_A_NODE: Final = "Run the command on a node of the broker."
 
 #: The failures of a broker that is short of a resource, each with a reason, a command and advice.
 _SHORT_OF: Final = {
     FailureKind.NO_MEMORY: (
         "Redis is out of memory: it has reached its maxmemory and cannot evict keys",
-        "redis-cli info memory",
+        ToolLine.REDIS_MEMORY,
         (
             "Raise maxmemory, or delete keys that do not belong there. Results expire after "
             "result_expires."
@@ -25,12 +28,12 @@ _SHORT_OF: Final = {
     ),
     FailureKind.NO_DISK: (
         "Redis cannot write to its disk and refuses messages",
-        "redis-cli info persistence",
+        ToolLine.REDIS_DISK,
         "Free space on the broker's disk.",
     ),
     FailureKind.TOO_MANY_CLIENTS: (
         "The broker refuses new connections",
-        "",
+        None,
         (
             "Raise maxclients (Redis) or the connection limit (RabbitMQ), or find the program that "
             "opens so many connections."
@@ -38,8 +41,11 @@ _SHORT_OF: Final = {
     ),
     FailureKind.ALARM: (
         "RabbitMQ is short of memory or disk and refuses messages",
-        "rabbitmq-diagnostics alarms",
-        "Free memory or disk space, or purge unused queues. RabbitMQ then accepts messages again.",
+        ToolLine.ALARMS,
+        (
+            f"{ON_A_NODE} Free memory or disk space, or purge unused queues. RabbitMQ then accepts "
+            "messages again."
+        ),
     ),
 }
 
@@ -67,20 +73,26 @@ _SAME_PRIORITIES: Final = (
 )
 
 
-def with_address(facts: Facts, command: str) -> str:
-    program, _, rest = command.partition(" ")
-    return " ".join(filter(None, (program, program and facts.address, rest)))
+def virtual_host(facts: Facts) -> str:
+    """Return the virtual host of the broker, or its database."""
+    return Broker(facts.broker.partition(";")[0]).virtual_host
 
 
 def _of_broker(
-    facts: Facts, reason: str, seen: str, command: str, advice: str, *, is_full: bool = False
+    facts: Facts,
+    reason: str,
+    seen: str,
+    line: ToolLine | None,
+    advice: str,
+    *,
+    is_full: bool = False,
 ) -> Finding:
     return Finding(
         cause=Cause.BROKER_FULL if is_full else Cause.BROKER_AWAY,
         broker=facts.broker,
         reason=f"{reason}.",
         evidence=(Evidence(seen),),
-        command=with_address(facts, command),
+        command=line.at(facts.address) if line else "",
         advice=advice,
     )
 
@@ -99,14 +111,14 @@ def broker_trouble(facts: Facts) -> Finding | None:
             advice=CUT_OFF_ADVICE,
         )
     if facts.failure_kind in _SHORT_OF:
-        reason, command, advice = _SHORT_OF[facts.failure_kind]
-        return _of_broker(facts, reason, seen, command, advice, is_full=True)
+        reason, line, advice = _SHORT_OF[facts.failure_kind]
+        return _of_broker(facts, reason, seen, line, advice, is_full=True)
     if facts.failure_kind is FailureKind.REPLICA:
         return _of_broker(
             facts,
             f"The broker {facts.broker} is a read-only replica and refuses messages",
             seen,
-            "redis-cli info replication",
+            ToolLine.REDIS_ROLE,
             "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
             "failover.",
         )
@@ -114,11 +126,11 @@ def broker_trouble(facts: Facts) -> Finding | None:
     reason = f"The broker {facts.broker} cannot be used: {facts.failure}"
     lasts = f"it has failed for {duration(facts.failure_s)}"
     seen = lasts if since else "the last attempt has just failed"
-    return _of_broker(facts, reason, seen, "", f"{mend}. Workers reconnect by themselves.")
+    return _of_broker(facts, reason, seen, None, f"{mend}. Workers reconnect by themselves.")
 
 
 def broker_drops(facts: Facts) -> Iterator[Finding]:
-    if finding := facts.drops.finding(facts.broker, with_address(facts, "redis-cli")):
+    if finding := facts.drops.finding(facts.broker, facts.address):
         yield finding
 
 
@@ -156,15 +168,16 @@ def queue_unusable(case: Case) -> Verdict:
             case.facts,
             f"RabbitMQ cannot reach the queue {name}: its node is down",
             error,
-            "rabbitmqctl cluster_status",
-            "Start that node. Until then, tasks that are sent to the queue are lost or refused.",
+            ToolLine.NODES,
+            f"{ON_A_NODE} Start the node that is down. Until then, tasks that are sent to the "
+            "queue are lost or refused.",
         )
     if case.queue.error_kind is FailureKind.KEY_TAKEN:
         return _of_broker(
             case.facts,
             f"The key of the queue {name} in Redis is not a list: another program uses that name",
             error,
-            "",
+            None,
             "Rename or delete the key, and give that program its own database. Until then, no task "
             "can be sent to the queue, and its workers fail.",
         )

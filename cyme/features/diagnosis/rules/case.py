@@ -20,8 +20,10 @@ from cyme.features.diagnosis.rules.inputs import (
 )
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
+from cyme.models.running_workers import Ability
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.runtime.timers import timer_s
+from cyme.text.retry_lines import retry_line
 from cyme.text.words import counted, duration
 
 #: A worker that has taken no task for this many seconds while messages wait counts as stalled.
@@ -36,6 +38,9 @@ STANDSTILL_S: Final = 20.0
 #: A queue whose oldest message has waited this many seconds does not count as about to drain.
 OLD_S: Final = 120.0
 MINUTE_S: Final = 60.0
+
+#: The branch counts a failure up to this many seconds after it has happened.
+REPORTING_S: Final = 5.0
 
 #: A backlog may grow for this many seconds and still be a passing one. Then it gets an answer.
 PASSING_S: Final = 150.0
@@ -281,6 +286,18 @@ def more_slots(facts: Facts, queue: str) -> Remedy | None:
         if case.waiting and case.consuming and all(each.is_busy for each in case.consuming):
             return case.one_more(case.consuming[0])
     return None
+
+
+def keeps_failures(facts: Facts, app: str) -> bool:
+    """Return whether a worker of an app keeps the messages that a retry sends again."""
+    return any(it.app == app and it.model.can(Ability.RETRIES) for it in facts.workers)
+
+
+def running_again(facts: Facts, app: str, name: str, since: float) -> str:
+    """Return the clause about how the tasks of a name that have failed since a moment run again."""
+    if keeps_failures(facts, app):
+        return f"'{retry_line(app, since - REPORTING_S, name)}' runs the failed tasks again"
+    return "send the failed tasks again; Cyme knows no worker that keeps their messages"
 
 
 def names(workers: Sequence[WorkerFacts]) -> tuple[str, ...]:

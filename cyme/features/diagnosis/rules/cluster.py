@@ -24,7 +24,7 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.machines import behind_partitions, disks_first, if_isolated
-from cyme.features.diagnosis.rules.observations import observed
+from cyme.features.diagnosis.rules.observations import SILENT_BRANCH_ADVICE, observed
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Rule, statements
 from cyme.models.branches import BranchInfo, BranchState
@@ -111,6 +111,7 @@ def silent_branches(facts: ClusterFacts) -> Iterator[Finding]:
                 finding,
                 reason=finding.reason if has_failed else f"The branch {branch.id} is silent.",
                 evidence=(Evidence(f"it has been silent for {duration(branch.heard_s)}"),),
+                advice=finding.advice if has_failed else SILENT_BRANCH_ADVICE,
                 is_certain=has_failed,
             )
 
@@ -132,7 +133,7 @@ def refuses_tokens(branch: str, why: str) -> Finding:
         cause=Cause.TOKENS_REFUSED,
         reason=f"The branch {branch} refuses the tokens of the cluster: {why}.",
         remedy=Remedy(RemedyAction.DESCRIBE_BRANCH, branch=branch),
-        advice="Start the other branches. If one is gone for good, run 'cyme delete branch NAME' "
+        advice="Start the other branches. If one is gone for good, delete that branch "
         f"on the machine of {branch}, where admin.token works, and repeat the latest revocations.",
     )
 

@@ -10,6 +10,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from shlex import join
 from typing import Any, Final
 
 from cyme.features.diagnosis.rules.case import LASTING_S, Case
@@ -190,9 +191,14 @@ def loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         f"that happened {name.self_sent} times in {duration(LOOP_S)}",
         remedy=limit if name.app and facts.kind.has_limits else None,
         advice="A limit halts the loop. Correct the task, or the signal handler that sends it. "
-        "Then remove the waiting tasks with 'cyme cancel --name', and delete the limit.",
+        f"Then remove the waiting tasks{_with_cancel(facts, name)}, and delete the limit.",
         is_certain=bool(grows),
     )
+
+
+def _with_cancel(facts: Facts, name: NameFacts) -> str:
+    line = join(["cyme", "cancel", "-a", name.app, "--name", name.name])
+    return f" with '{line}'" if name.app and not facts.kind.is_relayed else ""
 
 
 def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
@@ -229,7 +235,7 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
         ),
         remedy=limit if name.app and facts.kind.has_limits else None,
         advice="A limit lets the other tasks pass. If the tasks are a mistake, stop their sender, "
-        "and remove them with 'cyme cancel --name'.",
+        f"and remove them{_with_cancel(facts, name)}.",
         may_pass=case.may_be_batch and not is_rerouted,
     )
 

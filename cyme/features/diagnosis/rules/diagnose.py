@@ -132,6 +132,7 @@ RULES: Final[tuple[Rule[Facts], ...]] = (
     doubled_runs.doubled_schedules,
     failures.failing_tasks,
     failures.doubts_about_releases,
+    failures.failed_before_rollbacks,
     harm.dying_tasks,
     harm.lost_tasks,
     harm.frozen_tasks,

@@ -12,7 +12,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, DoubledTask, Facts
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
 from cyme.features.diagnosis.rules.rule import Note
 from cyme.features.settling.rules.processes import ORDER_MARGIN_S
 from cyme.models.task_events import is_random_id
@@ -97,7 +97,7 @@ def _doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
         name=schedule.name or task,
         reason=reason,
         evidence=(Evidence(seen), *suspects),
-        command="pgrep -af 'celery.*(beat|-B)'",
+        command=ToolLine.BEATS.at(),
         advice="Stop the extra beat, or the worker that was started with -B. It may be on any "
         "machine that reaches the broker.",
     )

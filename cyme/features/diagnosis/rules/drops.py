@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.remedies import ToolLine
 from cyme.models.inspection import RedisInfo
 from cyme.text.words import counted
 from cyme.values import replace
@@ -102,8 +103,8 @@ class Drops(Struct, frozen=True, kw_only=True):
         ended = self.at - later_s + _BLUR_S
         return any(before <= ended and began <= after for before, after in self.flushes)
 
-    def finding(self, broker: str, tool: str) -> Finding | None:
-        """Return the finding, if any; ``tool`` is ``redis-cli`` with the broker's address."""
+    def finding(self, broker: str, address: tuple[str, ...]) -> Finding | None:
+        """Return the finding, if any; ``address`` has the options of ``redis-cli``."""
         evicted_s = self.at - self.evicted_at
         restarted_s = self.at - self.restarted_at
         policy = self.info.policy
@@ -113,8 +114,10 @@ class Drops(Struct, frozen=True, kw_only=True):
                 broker=broker,
                 reason=f"Redis is full and evicts keys ({policy}), so waiting tasks may be lost.",
                 evidence=(Evidence(f"it evicted {counted(self.info.evicted, 'key')}", evicted_s),),
-                command=f"{tool} config set maxmemory-policy volatile-lru",
-                advice="Set that in redis.conf too. Better, give the cache a Redis of its own.",
+                command=ToolLine.SPARE_QUEUES.at(address),
+                advice="Set maxmemory-policy to volatile-lru, also in redis.conf. Redis then "
+                "refuses tasks once no key with an expiry is left. Better, give the cache a Redis "
+                "of its own.",
             )
         if restarted_s < LATELY_S and self.info.empty_start_s is not None:
             return Finding(
@@ -122,7 +125,7 @@ class Drops(Struct, frozen=True, kw_only=True):
                 broker=broker,
                 reason="Redis has restarted without its data, so the waiting tasks are lost.",
                 evidence=(Evidence(f"{self.lost} waited shortly before", restarted_s),),
-                command=f"{tool} config set appendonly yes",
-                advice="Set that in redis.conf too, and send the tasks again.",
+                command=ToolLine.KEEP_DATA.at(address),
+                advice="Switch appendonly on, also in redis.conf, and send the tasks again.",
             )
         return None

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cyme.features.diagnosis.rules.case import LASTING_S, MINUTE_S
+from cyme.features.diagnosis.rules.case import LASTING_S, MINUTE_S, keeps_failures, running_again
 from cyme.features.diagnosis.rules.findings import (
     LATELY_S,
     MANY_FAILURES,
@@ -55,8 +55,6 @@ _OF_PROCESS: Final = re.compile(
     r"|connection already closed|PendingRollbackError"
 )
 
-_RETRY: Final = "Once the cause is corrected, 'cyme retry' runs the failed tasks again."
-
 
 def failing_tasks(facts: Facts) -> Iterator[Finding]:
     others = []
@@ -79,6 +77,18 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
                 is_open = samples.is_new and severity in {Severity.OPEN, Severity.PENDING}
                 if is_open and samples.baseline.runs and len(samples.with_errors) > 1:
                     yield unless_named(Note(samples.text(sides.title or sides.release)), name.name)
+
+
+def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:
+    """Yield a note on the failed tasks that a rollback has left behind."""
+    for name in facts.names:
+        periods = (each for each in name.errors.periods if facts.age(each.last_at) < LATELY_S)
+        began = [it.first_at for it in periods if it.errors and it.release in name.withdrawn]
+        failures = facts.failures.get(name.name)
+        if began and failures and failures.failed:
+            again = running_again(facts, name.app, name.name, min(began))
+            left = f"a rollback has left {counted(failures.failed, 'failed task')} of {name.name}"
+            yield unless_named(Note(f"{left} ({again})"), name.name)
 
 
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
@@ -149,7 +159,8 @@ def _finding(facts: Facts, name: NameFacts, change: ChangePoint) -> Finding:
     streak = name.errors.streak
     how = "fails every time" if change.is_total else "fails more often than usual"
     remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
-    advice = _RETRY
+    again = running_again(facts, name.app, name.name, change.since)
+    advice = f"Once the cause is corrected, {again}."
     if change.is_total and streak and not streak.failed:
         how = "is only retried and never succeeds"
         remedy = Remedy(RemedyAction.DESCRIBE_TASK, name.app, task=kind.task)
@@ -206,7 +217,7 @@ def _of_processes(facts: Facts, name: NameFacts, change: ChangePoint) -> Iterato
             remedy=Remedy(RemedyAction.RESTART, name.app, faulty),
             command="",
             advice="Then find the code that does not release its files, threads or connections. "
-            "'cyme retry' runs the failed tasks again.",
+            f"After the restart, {running_again(facts, name.app, name.name, change.since)}.",
             instances=faulty,
         )
 
@@ -263,7 +274,8 @@ def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
         if failures.failed >= min(MANY_FAILURES, max(counts), NAMED_PART * sum(counts)):
             seen = f"{failures.succeeded} have succeeded since the first of them"
             remedy = Remedy(RemedyAction.FAILED_TASKS, app=name.app, name=name.name)
-            advice = _RETRY
+            again = running_again(facts, name.app, name.name, facts.now - LATELY_S)
+            advice = f"Once the cause is corrected, {again}."
             if _may_retry(facts, name, kind):
                 advice = f"The error has stopped. '{remedy.command}' lists the tasks."
                 remedy = replace(remedy, action=RemedyAction.RETRY, size=int(LATELY_S / MINUTE_S))
@@ -283,10 +295,8 @@ def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
 
 def _may_retry(facts: Facts, name: NameFacts, kind: Kind) -> bool:
     """Return whether the task succeeds again, and its workers keep the messages of failures."""
-    workers = [each.model for each in facts.workers if each.app == name.app]
-    are_kept = any("failed-tasks" in each.additions for each in workers)
     has_stopped = facts.age(kind.last_at) >= LASTING_S and name.outcomes.succeeded_at > kind.last_at
-    return are_kept and has_stopped
+    return keeps_failures(facts, name.app) and has_stopped
 
 
 def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from cyme.features.diagnosis.rules.brokers import with_address
+from cyme.features.diagnosis.rules.brokers import ON_A_NODE, virtual_host
 from cyme.features.diagnosis.rules.case import Case, Verdict, more_slots
 from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
 from cyme.features.diagnosis.rules.seen import UNRECEIVED_FROM_S
 from cyme.text.words import counted, duration, listed
 
@@ -157,8 +157,9 @@ def other_consumer(case: Case) -> Verdict:
             Evidence(f"{consumers}, and Cyme has {counted(len(case.workers), 'worker')} there"),
             _never_received(tasks),
         ),
-        command=with_address(case.facts, "rabbitmqctl list_consumers -p VHOST"),
-        advice="Stop that program. Its unacknowledged messages then return to the queue.",
+        command=ToolLine.CONSUMERS.at(host=virtual_host(case.facts)),
+        advice=f"{ON_A_NODE} Stop that program. Its unacknowledged messages then return to the "
+        "queue.",
         tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from cyme.features.diagnosis.rules.case import more_slots
+from cyme.features.diagnosis.rules.case import keeps_failures, more_slots, running_again
 from cyme.features.diagnosis.rules.consuming import near
 from cyme.features.diagnosis.rules.deviations import in_short
 from cyme.features.diagnosis.rules.findings import LATELY_S, TASKS_MAX, Cause, Evidence, Finding
@@ -85,7 +85,11 @@ def stopped_chains(facts: Facts) -> Iterator[Fallback]:
     """Yield a note about the latest chain of each name that has stopped and is no finding."""
     for task in {it.name: it for it in reversed(facts.not_run) if _is_unusual(it)}.values():
         command = Remedy(RemedyAction.CONTINUE, tasks=(task.uuid,)).command
-        note = Note(f"a failure of {task.name} has stopped a chain ('{command}' runs the rest)")
+        apps = (it.app for it in facts.workers if task.instance in it.names)
+        rest = (
+            f" ('{command}' runs the rest)" if keeps_failures(facts, next(apps, task.app)) else ""
+        )
+        note = Note(f"a failure of {task.name} has stopped a chain{rest}")
         yield unless_named(note, task.name)
 
 
@@ -103,7 +107,8 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
     ]
     other = next((each for each in knowing if each.app != worker.app), None)
     if other is not None:
-        return _shared(worker, other, tasks) if queues & worker.queues & other.queues else None
+        is_shared = bool(queues & worker.queues & other.queues)
+        return _shared(facts, worker, other, tasks) if is_shared else None
     alike = near(task.name, worker.registered)
     hint = f"; it knows {listed(alike)}" if alike else ""
     others = [
@@ -119,12 +124,20 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
         advice=(
             "A worker knows only the tasks of the code that it started with. If a restart does not "
             "help, import the task's module in the application (include, autodiscover_tasks). Then "
-            "'cyme retry' sends the tasks again."
+            f"{_running_again(facts, worker, task)}."
         ),
     )
 
 
-def _shared(worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding:
+def _running_again(facts: Facts, worker: WorkerFacts, task: UnrunTask) -> str:
+    streaks = (each.errors.streak for each in facts.names if each.name == task.name)
+    since = min([facts.now - LATELY_S, *(each.first_at for each in streaks if each)])
+    return running_again(facts, worker.app, task.name, since)
+
+
+def _shared(
+    facts: Facts, worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask]
+) -> Finding:
     queue = tasks[0].queue or min(worker.queues & other.queues)
     return _about(
         Cause.QUEUE_SHARED,
@@ -139,7 +152,7 @@ def _shared(worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask])
         remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
         advice=(
             "Give each application its own queue (task_default_queue), virtual host or database. "
-            "Then 'cyme retry' sends the tasks again."
+            f"Then {_running_again(facts, worker, tasks[0])}."
         ),
     )
 

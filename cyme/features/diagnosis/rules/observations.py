@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -12,7 +13,12 @@ from cyme.features.diagnosis.rules.memory import LEAK_ADVICE
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.records import Release
 from cyme.models.releases import PLATFORM_ADVICE
+from cyme.text.retry_lines import retry_line
 from cyme.values import replace
+
+SILENT_BRANCH_ADVICE: Final = (
+    "If it has ended, start it again on its machine. If it runs, check the network."
+)
 
 
 class _Words(Struct, frozen=True):
@@ -41,8 +47,8 @@ WORDS: Final = {
     ),
     Cause.BRANCH_FAILED: _Words(
         "branch", "The branch {} has failed.",
-        "If it has ended, start it again on its machine. If it runs, check the network. If the "
-        "machine is gone for good, 'cyme delete branch {}' removes it.",
+        f"{SILENT_BRANCH_ADVICE} If the machine is gone for good, 'cyme delete branch {{}}' "
+        "removes it.",
     ),
     Cause.BRANCH_NOT_JOINED: _Words(
         "branch", "The branch {} has not joined its cluster: {}.",
@@ -64,7 +70,7 @@ WORDS: Final = {
     Cause.INSTANCE_NOT_RUNNING: _Words("instance", "{} is not healthy: {}.", "", RemedyAction.LOGS),
     Cause.SCALING_LIMITED: _Words(
         "app", "The scaler cannot keep the waiting time of {}: {}.",
-        "Remove the obstacle, or change the bounds with 'cyme scale'; --queues chooses a group.",
+        "Remove the obstacle, or change the bounds; 'cyme help scale' shows how.",
     ),
     Cause.QUEUE_DEEP: _Words(
         "queue", "{} has a backlog: {}.",
@@ -98,7 +104,11 @@ WORDS: Final = {
 
 def failed_release(release: Release) -> Finding:
     finding = observed(Cause.RELEASE_FAILED, release.app, release.reason, since=release.updated_at)
-    return replace(finding, advice=PLATFORM_ADVICE) if release.label else finding
+    advice = PLATFORM_ADVICE if release.label else finding.advice
+    if release.label or release.first:  # a worker has run it
+        line = retry_line(release.app, release.created_at)
+        advice += f" After the rollback, '{line}' runs any failed tasks again."
+    return replace(finding, advice=advice)
 
 
 def observed(
@@ -127,7 +137,7 @@ def observed(
         instances=remedy.instances,
         reason=reason.removesuffix(".") if reason.endswith("?.") else reason,
         remedy=None if "broker" in named else remedy,
-        advice=words.advice.format(subject, app=app),
+        advice=words.advice.format(quote(subject), app=app),
         since=since,
         observation=observation,
     )

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX
@@ -17,9 +16,8 @@ from cyme.worker_protocol.sessions.returns import DEATHS_MAX
 #: RabbitMQ's default ``consumer_timeout``, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
 
-RAISE_CONSUMER_TIMEOUT: Final = (
-    "rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, {milliseconds}).'"
-)
+#: The timeout that a finding advises, in seconds.
+RAISED_TIMEOUT_S: Final = 86_400
 
 #: From this version of RabbitMQ on, that timeout applies to quorum queues alone.
 QUORUM_TIMEOUT_ONLY: Final = (4, 3)
@@ -32,6 +30,16 @@ STARTS_MIN: Final = 3
 
 #: A task that has started this many times is in a loop.
 LOOPS_MIN: Final = 10
+
+
+def raising_consumer_timeout(seconds: int) -> tuple[str, str]:
+    """Return the command that raises the timeout, and the advice that belongs to it."""
+    milliseconds = 1000 * seconds
+    return ToolLine.RAISE_CONSUMER_TIMEOUT.at(milliseconds=milliseconds), (
+        "Run that on each node of the broker. Then restart the workers, because their open "
+        f"channels keep the old timeout. Set consumer_timeout = {milliseconds} in rabbitmq.conf "
+        "too, unless it has more."
+    )
 
 
 def consumer_timeout(case: Case) -> Verdict:
@@ -51,6 +59,7 @@ def consumer_timeout(case: Case) -> Verdict:
         return f"no delivery exceeded {case.facts.kind.name}'s consumer_timeout"
     worker = timed_out[0] if timed_out else held[0][0]
     tasks = [task for _, task in held] or list(worker.active)
+    command, advice = raising_consumer_timeout(RAISED_TIMEOUT_S)
     return Finding(
         cause=Cause.CONSUMER_TIMEOUT,
         reason=(
@@ -64,11 +73,8 @@ def consumer_timeout(case: Case) -> Verdict:
             ),
             *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
         ),
-        command=with_address(case.facts, RAISE_CONSUMER_TIMEOUT.format(milliseconds=86_400_000)),
-        advice=(
-            "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
-            "early (task_acks_late=False)."
-        ),
+        command=command,
+        advice=f"{advice} Or acknowledge long tasks early (task_acks_late=False).",
         instances=names(timed_out) or (worker.instance,),
         tasks=tuple(each.uuid for each in tasks[:1]),
         is_certain=bool(timed_out),
@@ -132,14 +138,14 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
     times = f"it was delivered {deliveries} times"
     limit_s = task.visibility_timeout_s or _limit_s(case, worker)
     limit = f"its visibility_timeout is {duration(limit_s)}"
-    setting = (
-        f"Set the attribute VisibilityTimeout of the queue {task.queue} to SECONDS at the broker; "
+    advice = (
+        f"Raise the attribute VisibilityTimeout of the queue {task.queue} at the broker; "
         "the application's option applies only to new queues."
         if case.facts.kind.has_queue_timeouts
-        else "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application "
-        "and in the sender."
+        else "Raise visibility_timeout in the broker_transport_options of each application on "
+        "this broker, and restart their workers."
     )
-    advice = f"{setting} SECONDS must exceed the longest task and the longest countdown."
+    advice += " It must exceed the longest task and the longest countdown."
     if worker.answer and limit_s == worker.answer.hides_messages_s and held_s > limit_s:
         advice = f"{broker} hides no message for longer. Split the task, or its countdown."
     reason = f"{broker} delivers {task.name} again while {worker.instance} still has it: {limit}."

@@ -1,13 +1,14 @@
 """Remedies as data: the page makes a button of one, and the command prints its command line.
 
 A finding carries its command line too. So an older branch, client or page shows a remedy whose
-action it does not know.
+action it does not know. The lines of other programs are here too, so that a test runs each of them.
 """
 
 from __future__ import annotations
 
-from enum import StrEnum
-from shlex import quote
+from collections.abc import Sequence
+from enum import Enum, StrEnum
+from shlex import join, quote
 from typing import Final
 
 from msgspec import Struct
@@ -141,3 +142,51 @@ class Remedy(Struct, frozen=True):
             name=quote(self.name),
             size=self.size,
         )
+
+
+#: ``--askpass`` would read the password from a pipe. So the shell asks, and exports it.
+_ASKING: Final = (
+    "(printf Password:; stty -echo; IFS= read -r REDISCLI_AUTH; stty echo; "
+    "export REDISCLI_AUTH; {})"
+)
+
+
+class ToolLine(Enum):
+    """A line for the shell. ``{redis}`` stands for ``redis-cli`` with the broker's address.
+
+    The tools of RabbitMQ get no address: a URL does not name the node, and they need its cookie.
+    """
+
+    REDIS_MEMORY = "{redis} info memory"
+    REDIS_DISK = "{redis} info persistence"
+    REDIS_ROLE = "{redis} info replication"
+    LARGEST_KEYS = "{redis} -n {database} --bigkeys"
+    RAISE_MAXMEMORY = "{redis} config set maxmemory {megabytes}mb"
+    SPARE_QUEUES = "{redis} config set maxmemory-policy volatile-lru"
+    KEEP_DATA = "{redis} config set appendonly yes"
+    #: A sender chooses the id in a key. ``--no-raw`` quotes the key, so that it stays one word.
+    EXPIRE_RESULTS = (
+        "{redis} -n {database} --no-raw --scan --pattern '*celery-task-meta-*' | "
+        "sed 's/.*/EXPIRE & {seconds}/' | {redis} -n {database}"
+    )
+    ALARMS = "rabbitmq-diagnostics alarms"
+    NODES = "rabbitmqctl cluster_status"
+    CONSUMERS = "rabbitmqctl list_consumers -p {host}"
+    POLICIES = "rabbitmqctl list_policies -p {host}"
+    #: Cyme cannot read the timeout, so the line keeps a longer one. Erlang sorts ``undefined``,
+    #: which means no timeout, after all numbers.
+    RAISE_CONSUMER_TIMEOUT = (
+        "rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, max({milliseconds}, "
+        "application:get_env(rabbit, consumer_timeout, undefined))).'"
+    )
+    BEATS = "pgrep -af 'celery.* (beat|--beat|-B)([] ]|$)'"
+
+    def at(self, address: Sequence[str] = (), **values: object) -> str:
+        """Return the line. It is empty if it needs an address, and that is not known."""
+        if "{redis}" in self.value and not address:
+            return ""
+        asks_first = "--askpass" in address and self.value.count("{redis}") > 1
+        options = [each for each in address if not (asks_first and each == "--askpass")]
+        quoted = {name: quote(str(value)) for name, value in values.items()}
+        line = self.value.format(redis=join(["redis-cli", *options]), **quoted)
+        return _ASKING.format(line) if asks_first else line

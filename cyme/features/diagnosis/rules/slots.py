@@ -284,7 +284,7 @@ def slots_unused(case: Case) -> Verdict:
                 remedy=worker.remedy(RemedyAction.RESTART),
                 advice=(
                     "An autoscaling worker can stay small after a lost connection. If that happens "
-                    "again, set min_concurrency to max_concurrency."
+                    "again, give it a fixed number of processes."
                 ),
                 instances=(worker.instance,),
             )

@@ -6,26 +6,27 @@ applies if the worker announces the addition for it. If it does not, the advice 
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Sequence, Set
 from shlex import quote
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.text.words import listed
 from cyme.values import replace
 from cyme.worker_protocol.additions import ADDITIONS
 
 _RESTART: Final = "Restart {workers} on your platform; Cyme only watches."
-_STACK: Final = "'py-spy dump' on the machine of {workers} shows what a process waits for."
+_STACK: Final = "On the machine of {workers}, py-spy can show what a process waits for."
 _MORE: Final = "Start another worker for {queue}, or raise the concurrency."
-_RETRY: Final = "failed-tasks", "'cyme retry' can send the tasks again"
-_LIMIT: Final = "limits", "'cyme limit' works"
+_RETRY: Final = "failed-tasks", "Cyme can run failed tasks again"
+_LIMIT: Final = "limits", "Cyme can limit the task"
 
 #: The addition with which an action works, and what a worker gains by it.
 _NEEDS: Final[dict[str, tuple[str, str]]] = {
-    RemedyAction.STACK: ("stacks", "'cyme stack' works"),
+    RemedyAction.STACK: ("stacks", "Cyme can show a task's stack"),
+    RemedyAction.CONTINUE: _RETRY,
     RemedyAction.LIMIT_AT_ONCE: _LIMIT,
     RemedyAction.LIMIT_RATE: _LIMIT,
 }
@@ -52,6 +53,7 @@ _STEPS: Final[dict[str, str]] = {
     RemedyAction.ROLLBACK: "Roll the release back on your platform.",
     RemedyAction.LIMIT_AT_ONCE: "Route {name} to a queue that has its own workers.",
     RemedyAction.LIMIT_RATE: "Correct {name}, or the signal handler that sends it.",
+    RemedyAction.CONTINUE: "Send the failed step again, with the steps after it.",
     RemedyAction.TAKE_OVER: "Restart the beat.",
     RemedyAction.DESCRIBE_INSTANCE: "",
 }
@@ -64,14 +66,9 @@ _ADVICE: Final = {
     Cause.TASK_ENDS_WORKERS: "Usually the worker ran out of memory. Route the task to a queue with "
     "its own worker, so that other tasks are not lost with it.",
     Cause.TASK_FLOODS: "If the tasks are a mistake, stop their sender.",
-    Cause.TASK_HANGS: "If it hangs, 'cyme cancel ID --terminate' ends it in a prefork pool. "
-    "task_time_limit ends such tasks automatically.",
+    Cause.TASK_HANGS: "task_time_limit ends such tasks automatically.",
     Cause.TASK_LOOPS: "A task that raises Reject(requeue=True), or sends itself, needs an end: use "
     "retry() with max_retries.",
-    Cause.TASK_NOT_REGISTERED: "If it still lacks the task, import the task's module in the "
-    "application (include, autodiscover_tasks).",
-    Cause.TASKS_FAILING: "Correct the cause. If it is a new release, roll that back on your "
-    "platform.",
     Cause.TASKS_STOPPED: "Check the program that sends the task, and its connection to the broker.",
 }
 
@@ -91,7 +88,7 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
         return finding  # its rule has checked that the workers keep failed tasks
     if finding.cause is Cause.TASKS_FAILING and action == RemedyAction.DESCRIBE_TASK:
         return finding  # rejected and retrying tasks leave no copies
-    advice = _ADVICE.get(finding.cause, finding.advice)
+    advice = _first_step(finding, action, named) + _ADVICE.get(finding.cause, finding.advice)
     needed, gain = _NEEDS.get(action, ("", ""))
     if remedy and remedy.action in _STEPS and not _works(remedy, needed, lacks):
         step = _STEPS[remedy.action].format(
@@ -104,9 +101,18 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
     needed, gain = _GAINS.get(finding.cause, (needed, gain))
     if needed in lacks:
         advice += f" {gain} if the application imports cyme_worker.attach."
-    elif needed == "failed-tasks":
-        advice += f" {gain}."
     return replace(finding, advice=advice.strip())
+
+
+def _first_step(finding: Finding, action: str, workers: Sequence[WorkerFacts]) -> str:
+    """Return the sentence that comes before the advice, if there is one."""
+    if finding.cause is Cause.TASKS_FAILING and action == RemedyAction.FAILED_TASKS:
+        return "If a new release is the cause, roll it back on your platform. "
+    may_hang = finding.cause is Cause.TASK_HANGS and action == RemedyAction.STACK
+    if may_hang and all(each.model.can_terminate for each in workers):
+        ending = Remedy(RemedyAction.TERMINATE, tasks=finding.tasks[:1])
+        return f"If it hangs, '{ending.command}' ends it. "
+    return ""
 
 
 def _works(remedy: Remedy, needed: str, lacks: Set[str]) -> bool:

@@ -41,11 +41,6 @@ def _tasks_in(periods: Iterable[Period]) -> int:
 
 
 def _item(task: ReviewedTask, kind: Kind, during: Count, found: int) -> Item:
-    function = task.name.rpartition(".")[2]
-    if kind.class_name.endswith("DoesNotExist"):
-        cure = f"transaction.on_commit(lambda: {function}.delay(...))"
-    else:
-        cure = f"session.commit(); {function}.delay(...)"
     return Item(
         check=Check.SENT_BEFORE_COMMIT,
         app=task.app,
@@ -56,9 +51,8 @@ def _item(task: ReviewedTask, kind: Kind, during: Count, found: int) -> Item:
             f"{found} of them succeeded at a retry.",
         ),
         distance="A slower commit outlasts the retries, and a task may read the row's old values.",
-        cure=cure,
-        advice="Send the task like that, with its arguments. If it reads from a replica, let it "
-        "read from the primary.",
+        advice="Send the task after the commit; in Django, from a callback of "
+        "transaction.on_commit. If it reads from a replica, let it read from the primary.",
         is_certain=False,
         weight=found,
     )

@@ -84,11 +84,19 @@ def _of_quota(worker: ReviewedWorker, container: Container) -> Item | None:
 
 def _item(worker: ReviewedWorker, limit: str, seen: str, distance: str, fitting: int) -> Item:
     model = worker.facts.model
-    cure = f"--concurrency {fitting}"
-    advice = "Start the worker with that option. Celery's default ignores a container's limits."
+    least = worker.settings.least_slots
+    kept = fitting if least is None else min(least, fitting)
     if model.is_supervised:
-        cure = f"cyme autoscale {quote(worker.name)} {fitting} 1"
+        cure = f"cyme autoscale {quote(worker.name)} {fitting} {kept}"
         advice = "That gives the instance fewer processes."
+    elif least is None:
+        cure = f"--concurrency {fitting}"
+        advice = (
+            "End the worker's command with that. Celery's default ignores a container's limits."
+        )
+    else:  # an autoscaler overrides --concurrency
+        cure = f"--autoscale {fitting},{kept}"
+        advice = "End the worker's command with that."
     # Pods come and go, so their group gives the item a name that lasts.
     subject = worker.name if model.is_supervised else model.group or worker.name
     return Item(

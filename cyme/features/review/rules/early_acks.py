@@ -6,6 +6,7 @@ from typing import Final
 
 from cyme.features.review.rules.inputs import ReviewedTask, ReviewedWorker, ReviewFacts
 from cyme.features.review.rules.items import Check, Item
+from cyme.features.review.rules.redelivery import outlasted_timeout
 from cyme.features.review.rules.rule import Fine, Statement
 from cyme.monitoring.accounts.kinds import LOST, kind_id
 from cyme.text.words import counted, duration, fine_duration
@@ -31,12 +32,12 @@ def lost_at_stops(facts: ReviewFacts, task: ReviewedTask) -> Statement:
         if not known:
             seen = f"Workers have shut down, and have not reported the end of {lost} of its runs."
         distance = "Each stop of a worker can lose more."
-        return _item(task, seen, distance, lost, is_certain=known > 0)
+        return _item(facts, task, seen, distance, lost, is_certain=known > 0)
     for worker in workers:
         if cut_off := _cut_off(task, worker):
             limit = duration(worker.stop_timeout_s or 0.0)
             seen = f"{counted(cut_off, 'run')} took longer than the stop_timeout of {worker.name}."
-            return _item(task, seen, f"A stop drops a run that needs more than {limit}.", 0)
+            return _item(facts, task, seen, f"A stop drops a run that needs more than {limit}.", 0)
     return Fine()
 
 
@@ -49,8 +50,22 @@ def _cut_off(task: ReviewedTask, worker: ReviewedWorker) -> int:
 
 
 def _item(
-    task: ReviewedTask, seen: str, distance: str, lost: int, *, is_certain: bool = True
+    facts: ReviewFacts,
+    task: ReviewedTask,
+    seen: str,
+    distance: str,
+    lost: int,
+    *,
+    is_certain: bool = True,
 ) -> Item:
+    cure = "@app.task(acks_late=True)"
+    advice = "Add the option to the task, if it may run twice. The broker then delivers it again."
+    if timeout := outlasted_timeout(facts, task):
+        cure = ""
+        advice = (
+            f"First raise the {timeout} well above the task's longest run, or the broker repeats "
+            "runs that still go on. Then give the task acks_late, if it may run twice."
+        )
     runs = f"runs for up to {fine_duration(task.longest_s)} and " if task.longest_s else ""
     return Item(
         check=Check.EARLY_ACK,
@@ -59,9 +74,8 @@ def _item(
         reason=f"{task.name} {runs}is acknowledged early.",
         evidence=(seen,),
         distance=distance,
-        cure="@app.task(acks_late=True)",
-        advice="Add the option to the task, if it may run twice. The broker then delivers it "
-        "again. Otherwise, give its workers more time to stop.",
+        cure=cure,
+        advice=f"{advice} Otherwise, give its workers more time to stop.",
         is_certain=is_certain,
         weight=lost,
     )

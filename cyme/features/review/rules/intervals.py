@@ -91,9 +91,8 @@ def _item(app: str, task: str, period_s: float, other: str, sign: str) -> Item:
         reason=f"{task} should come every {duration(period_s)}, but its beat restarts sooner.",
         evidence=(f"It has not come for {missing}, while the same beat has sent {other}.", sign),
         distance="The task does not run at all, and nothing fails.",
-        cure="celery beat --schedule /data/celerybeat-schedule",
-        advice="Start the beat with its file on a volume, so that it remembers its last runs. Or "
-        "give the entry a crontab, which follows the clock.",
+        advice="Let the beat's option --schedule name a file on a volume, so that it remembers its "
+        "last runs. Or give the entry a crontab, which follows the clock.",
         is_certain=False,
         weight=-period_s,
     )

@@ -41,7 +41,8 @@ class Item(Struct, frozen=True, kw_only=True):
         reason: The mistake in one sentence.
         evidence: What was measured, in sentences.
         distance: How near the harm is, in one sentence.
-        cure: A line of Python or a command; ``advice`` says where it belongs.
+        cure: Python or a command that works as it is; ``advice`` says where it belongs. It is empty
+            if Cyme lacks the facts for that, and ``advice`` then describes the cure.
         is_certain: Whether the cause was observed, and not only inferred.
         weight: Orders the items of one check. A larger one does more harm.
     """
@@ -52,7 +53,7 @@ class Item(Struct, frozen=True, kw_only=True):
     reason: str
     evidence: tuple[str, ...]
     distance: str
-    cure: str
+    cure: str = ""
     advice: str
     is_certain: bool = True
     weight: float = 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import chain, count
 from statistics import median
 from typing import Final
 
@@ -82,14 +83,14 @@ def _spans(facts: ReviewFacts, task: ReviewedTask) -> dict[str, list[tuple[float
 
 def _item(long: ReviewedTask, short: ReviewedTask, waits_s: Sequence[float]) -> Item:
     taken = {name for each in long.workers for name in each.facts.queues}
-    queue = "slow" if "slow" not in taken else f"slow-{long.name.rpartition('.')[2]}"
+    queue = next(each for each in _queue_names() if each not in taken)
     if all(each.facts.model.is_supervised for each in long.workers):
         start = (
-            f"cyme create queue {queue} -a {long.app} && "
-            f"cyme create instance -a {long.app} --queues {queue}"
+            f"'cyme create queue {queue} -a {long.app} && "
+            f"cyme create instance -a {long.app} --queues {queue}'"
         )
     else:
-        start = f"celery -A APP worker -Q {queue} -n {queue}@%h"
+        start = f"one like the others, with a name of its own and only {queue} in its option -Q"
     runs = counted(len(waits_s), "recent run")
     waited = f"{runs} of {short.name} waited for about {duration(median(waits_s))}"
     return Item(
@@ -102,6 +103,10 @@ def _item(long: ReviewedTask, short: ReviewedTask, waits_s: Sequence[float]) -> 
         distance=f"The longest wait was {duration(max(waits_s))}. It grows with each long task.",
         cure=f'@app.task(queue="{queue}")',
         advice=f"First start a worker for that queue alone: {start}. Then add the option to "
-        f"{long.name}.",
+        f"{long.name}, and deploy its senders. A call of send_task must name the queue itself.",
         weight=sum(waits_s),
     )
+
+
+def _queue_names() -> Iterator[str]:
+    return chain(["slow"], (f"slow-{number}" for number in count(2)))

@@ -58,11 +58,15 @@ def _overlap(earlier: Run, later: Run) -> bool:
 
 def _item(task: ReviewedTask, period_s: float, longest_s: float, overlaps: str) -> Item:
     seconds = rounded_up(1.5 * longest_s)
-    cure = f'"schedule": {seconds},'
-    advice = "Give its entry in beat_schedule that interval."
+    # An interval in the place of a crontab would also run at the hours that the crontab leaves out.
+    cure = ""
+    advice = f"Let its schedule leave at least {duration(seconds)} between two runs."
     if task.entry and task.entry.schedule:
         cure = f"cyme set schedule {quote(task.entry.schedule)} -a {task.app} every={seconds}"
         advice = "That gives its schedule a longer interval."
+    elif task.entry and task.entry.is_interval:
+        cure = f'"schedule": {seconds},'
+        advice = "Give its entry in beat_schedule that interval."
     return Item(
         check=Check.PERIODIC_OVERLAP,
         app=task.app,

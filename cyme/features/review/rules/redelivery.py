@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from cyme.features.diagnosis.rules.brokers import with_address
 from cyme.features.diagnosis.rules.redelivery import (
     CONSUMER_TIMEOUT_S,
     QUORUM_TIMEOUT_ONLY,
-    RAISE_CONSUMER_TIMEOUT,
+    raising_consumer_timeout,
 )
 from cyme.features.review.rules.inputs import ReviewedTask, ReviewedWorker, ReviewFacts
 from cyme.features.review.rules.items import Check, Item
@@ -62,6 +61,18 @@ def _hold(facts: ReviewFacts, task: ReviewedTask, worker: ReviewedWorker) -> _Ho
     return max(longest, _Hold(max([task.longest_s, *running_s]), is_countdown=False))
 
 
+def outlasted_timeout(facts: ReviewFacts, task: ReviewedTask) -> str:
+    """Return the timeout that the runs of a task would come near if it were acknowledged late."""
+    kind = facts.broker.kind
+    if kind.has_consumer_timeout and task.longest_s >= NEAR_PART * CONSUMER_TIMEOUT_S:
+        return "consumer_timeout"
+    for worker in (each for each in task.workers if not each.facts.keeps_messages):
+        limit_s = worker.settings.visibility_timeout_s or kind.visibility_timeout_s
+        if kind.visibility_timeout_s and task.longest_s >= NEAR_PART * limit_s:
+            return "visibility_timeout"
+    return ""
+
+
 def visibility_timeouts(facts: ReviewFacts) -> Iterator[Statement]:
     kind = facts.broker.kind
     if kind.has_queue_timeouts:
@@ -86,8 +97,9 @@ def _near_visibility_timeout(facts: ReviewFacts, task: ReviewedTask) -> Statemen
             evidence=(f"{worker.name} has a visibility_timeout of {duration(limit_s)}.",),
             distance=hold.distance(limit_s, f"{kind.name} delivers it again and it runs twice"),
             cure=f'app.conf.broker_transport_options["visibility_timeout"] = {seconds}',
-            advice="Set that in every application on this broker, because the shortest timeout "
-            "applies. The tasks of a killed worker then return later.",
+            advice="Add that after the settings of every application on this broker, because the "
+            "shortest timeout applies. Then restart the workers. The tasks of a killed worker will "
+            "return later.",
             weight=hold.seconds / limit_s,
         )
     return Fine()
@@ -105,8 +117,7 @@ def _near_consumer_timeout(facts: ReviewFacts, task: ReviewedTask) -> Statement:
     name = facts.broker.kind.name
     if facts.broker.rabbitmq_version >= QUORUM_TIMEOUT_ONLY:
         return Doubt(f"{hold.reason(task)}, which harms only if its queue is a quorum queue")
-    seconds = rounded_up(2 * hold.seconds)
-    command = RAISE_CONSUMER_TIMEOUT.format(milliseconds=1000 * seconds)
+    cure, advice = raising_consumer_timeout(rounded_up(2 * hold.seconds))
     return Item(
         check=Check.CONSUMER_TIMEOUT_NEAR,
         app=task.app,
@@ -114,9 +125,9 @@ def _near_consumer_timeout(facts: ReviewFacts, task: ReviewedTask) -> Statement:
         reason=f"{hold.reason(task)}.",
         evidence=(f"The default consumer_timeout of {name} is {duration(CONSUMER_TIMEOUT_S)}.",),
         distance=hold.distance(CONSUMER_TIMEOUT_S, f"{name} closes the channel of its worker"),
-        cure=with_address(facts.broker, command),
-        advice=f"Set consumer_timeout = {1000 * seconds} in rabbitmq.conf too. {name} does not "
-        "tell Cyme that value, so mute this item once you have raised it.",
+        cure=cure,
+        advice=f"{advice} {name} does not tell Cyme that value, so mute this item once you have "
+        "raised it.",
         is_certain=False,
         weight=hold.seconds,
     )

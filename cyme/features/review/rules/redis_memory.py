@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from math import ceil, inf
 from typing import Final
 
-from cyme.features.diagnosis.rules.brokers import with_address
+from cyme.features.diagnosis.rules.brokers import virtual_host
 from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.features.diagnosis.rules.remedies import ToolLine
 from cyme.features.review.rules.inputs import ReviewFacts
 from cyme.features.review.rules.items import Check, Item
 from cyme.features.review.rules.rule import Doubt, Fine, Statement, rounded_up
+from cyme.models.celery_versions import release_of
 from cyme.models.inspection import RedisInfo, StoredResults
 from cyme.monitoring.baselines import DAY_S
 from cyme.text.sizes import rounded_size
@@ -31,6 +33,9 @@ CURED_PART: Final = 0.25
 
 #: Without a trend, the cure keeps results for so many seconds.
 RESULT_EXPIRES_S: Final = 3600
+
+#: Before this Celery, a setting with Django's namespace wins over an assignment without it.
+ASSIGNING_CELERY: Final = (5, 7)
 
 
 def filling(facts: ReviewFacts) -> Iterator[Statement]:
@@ -71,11 +76,11 @@ def _item(facts: ReviewFacts) -> Item:
         evidence.append(f"It has grown by {hourly} an hour for {duration(growth.span_s)}.")
     results = facts.results
     if results and results.size_bytes >= RESULTS_PART * info.used_bytes:
-        lasting = ", and never expire" if results.never_expire else ""
+        lasting = ", and never expire" if results.expires_s is None else ""
         evidence.append(f"Results take about {rounded_size(results.size_bytes)}{lasting}.")
-        cure, advice = _cure_for_results(broker, results)
+        cure, advice = _cure_for_results(facts, results)
     else:
-        cure, advice = _cure_by_size(broker)
+        cure, advice = _cure_by_size(broker, results)
     return Item(
         check=Check.REDIS_FILLING,
         subject=broker.broker,
@@ -105,27 +110,42 @@ def _distance(facts: Facts) -> str:
     return f"A backlog of {rounded_size(max(0, info.room_bytes - info.used_bytes))} fills it."
 
 
-def _cure_for_results(facts: Facts, results: StoredResults) -> tuple[str, str]:
-    seconds = RESULT_EXPIRES_S
-    if growth := facts.drops.growth():
-        fitting_s = CURED_PART * facts.drops.info.room_bytes / growth.bytes_per_s
-        seconds = rounded_up(min(fitting_s, RESULT_EXPIRES_S))
-    tool = with_address(facts, f"redis-cli -n {results.database}")
-    scan = f"{tool} --scan --pattern '*celery-task-meta-*'"
+def _cure_for_results(facts: ReviewFacts, results: StoredResults) -> tuple[str, str]:
+    seconds = _expiry_s(facts.broker, results)
+    releases = [release_of(each.facts.model.celery) or (0, 0) for each in facts.workers]
+    is_older = min(releases, default=(0, 0)) < ASSIGNING_CELERY
+    namespaced = "app.conf.CELERY_RESULT_EXPIRES = " if is_older else ""
+    line = ToolLine.EXPIRE_RESULTS.at(
+        facts.broker.address, database=results.database, seconds=seconds
+    )
     advice = (
-        "Set that in the application, or ignore_result=True on tasks whose results nobody reads. "
-        f"Let the stored results expire too: {scan} | sed 's/.*/EXPIRE & {seconds}/' | {tool}"
+        "Add that after the application's settings, and restart its workers. No reader and no "
+        "chord may need a result for longer. Or give ignore_result to tasks whose results nobody "
+        "reads. Let the stored results expire too"
     )
-    return f"app.conf.result_expires = {seconds}", advice
+    stored = f": {line}" if line else f"; their keys in database {results.database} have task-meta."
+    return f"app.conf.result_expires = {namespaced}{seconds}", advice + stored
 
 
-def _cure_by_size(facts: Facts) -> tuple[str, str]:
+def _expiry_s(facts: Facts, results: StoredResults) -> int:
+    limits_s = []
+    if growth := facts.drops.growth():
+        limits_s.append(CURED_PART * facts.drops.info.room_bytes / growth.bytes_per_s)
+    if results.expires_s is not None:
+        limits_s.append(CURED_PART * results.expires_s)
+    return min([RESULT_EXPIRES_S, *map(rounded_up, limits_s)])
+
+
+def _cure_by_size(facts: Facts, results: StoredResults | None) -> tuple[str, str]:
     info = facts.drops.info
-    find = "--bigkeys shows what takes the memory. A cache needs a Redis of its own."
+    database = results.database if results else virtual_host(facts)
+    sizes = ToolLine.LARGEST_KEYS.at(facts.address, database=database)
+    find = f"'{sizes}' shows what takes the memory." if sizes else "Find what takes the memory."
+    find += " A cache needs a Redis of its own."
     if not info.max_bytes:
-        return with_address(facts, "redis-cli --bigkeys"), f"Give the machine more memory. {find}"
+        return "", f"Give the machine more memory. {find}"
     megabytes = ceil(2 * info.max_bytes / 2**20)
-    return (
-        with_address(facts, f"redis-cli config set maxmemory {megabytes}mb"),
-        f"Run that if the machine has the memory, and set it in redis.conf too. redis-cli {find}",
-    )
+    if 2 * info.max_bytes > FULL_PART * info.machine_bytes:
+        return "", f"Raise maxmemory, on a machine that has the memory for it. {find}"
+    cure = ToolLine.RAISE_MAXMEMORY.at(facts.address, megabytes=megabytes)
+    return cure, f"Raise maxmemory to {megabytes}mb, also in redis.conf. {find}"

@@ -51,8 +51,9 @@ def _item(facts: ReviewFacts, app: str, celery_by_worker: dict[str, str]) -> Ite
         reason=f"Celery {celery} does not work with the defaults of RabbitMQ {strict}.",
         evidence=(f"{does(sorted(celery_by_worker), 'run')} with it on RabbitMQ {present}.",),
         distance=f"After an upgrade to {strict}, the broker refuses their queues for commands.",
-        cure=f"pip install 'celery>={_dotted(ADAPTED_CELERY)}'",
-        advice="Upgrade the workers before the broker. A host may upgrade that by itself.",
+        advice=f"Require Celery {_dotted(ADAPTED_CELERY)} or later in the application's "
+        "dependencies, and deploy that before you upgrade the broker. A host may upgrade the "
+        "broker by itself.",
         is_certain=False,
     )
 

@@ -58,7 +58,7 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
 
     Attributes:
         now: When this was gathered, seconds since 1970 UTC.
-        address: The options with which the broker's own tools reach it.
+        address: The options with which ``redis-cli`` reaches it; none if they are not known.
         kind: What the broker can do.
         failure: Why it does not answer, in words; empty if it does.
         branch: The branch that could not use it, while the ``witnesses`` could.
@@ -106,7 +106,7 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
 
     now: float
     broker: str = ""
-    address: str = ""
+    address: tuple[str, ...] = ()
     kind: BrokerKind
     drops: Drops = field(default_factory=Drops)
     policy_losses: tuple[PolicyLoss, ...] = ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cyme.features.diagnosis.rules.brokers import ON_A_NODE
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.features.diagnosis.rules.rule import Note
@@ -60,7 +61,7 @@ def _of_loss(facts: Facts, loss: PolicyLoss) -> Finding:
         reason=f"{_effect(facts, loss)}.",
         evidence=(Evidence(_SIGNS[loss.policy], loss.age_s),),
         command=listing_policies(facts),
-        advice=f"Exempt the queues cyme.* from that policy{after}.",
+        advice=f"{ON_A_NODE} Exempt the queues cyme.* from that policy{after}.",
         is_certain=loss.policy is BrokerPolicy.MAX_LENGTH,
     )
 

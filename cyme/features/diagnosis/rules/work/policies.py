@@ -7,14 +7,13 @@ policy nor its effect, so only the events of the senders show such a loss.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from shlex import quote
-from urllib.parse import unquote, urlsplit
 
-from cyme.features.diagnosis.rules.brokers import with_address
+from cyme.features.diagnosis.rules.brokers import ON_A_NODE, virtual_host
 from cyme.features.diagnosis.rules.case import LASTING_S, OLD_S, Case, cases_of
 from cyme.features.diagnosis.rules.drops import LOST_MIN
 from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask
+from cyme.features.diagnosis.rules.remedies import ToolLine
 from cyme.features.diagnosis.rules.rule import Fallback, Note, in_queue, unless_named
 from cyme.text.words import listed
 
@@ -57,7 +56,8 @@ def _of_vanished(case: Case, tasks: list[TroubledTask]) -> Finding | Note:
         reason=f"{case.facts.kind.name} drops messages: {seen}.",
         evidence=(Evidence(f"{case.queue.name} is empty"),),
         command=listing_policies(case.facts),
-        advice="Raise the max-length or message-ttl of its policy, and send the tasks again.",
+        advice=f"{ON_A_NODE} Raise the max-length or message-ttl of the queue's policy, and send "
+        "the tasks again.",
         tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
         is_certain=False,
     )
@@ -66,6 +66,4 @@ def _of_vanished(case: Case, tasks: list[TroubledTask]) -> Finding | Note:
 
 def listing_policies(facts: Facts) -> str:
     """Return the command that lists the policies of the broker's virtual host."""
-    first_url = facts.broker.partition(";")[0]
-    host = unquote(urlsplit(first_url).path[1:]) or "/"
-    return with_address(facts, f"rabbitmqctl list_policies -p {quote(host)}")
+    return ToolLine.POLICIES.at(host=virtual_host(facts))
