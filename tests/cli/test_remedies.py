@@ -1,7 +1,8 @@
-"""The command of each cause can be run as it is printed."""
+"""The commands of each cause, also those in its advice, can be run as they are printed."""
 
 import re
 import shlex
+import sys
 
 import pytest
 
@@ -17,22 +18,38 @@ from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.limits import TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
-from cyme.models.stacks import Thread
+from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.outcomes import RETURN_S
 from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
+from cyme.worker_protocol.additions import ADDITIONS
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
-from tests.rules.diagnosis.builders import HOUR_S, NOW, counted, facts, rising, scheduled, worker
+from tests.controller.house import service_of
+from tests.house.test_advice import RULES, texts_in
+from tests.rules.diagnosis.builders import (
+    HOUR_S,
+    NOW,
+    counted,
+    facts,
+    rising,
+    scheduled,
+    watched,
+    worker,
+)
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
-from tests.rules.diagnosis.test_harm import CRASHED, dying, ended
+from tests.rules.diagnosis.test_harm import CRASHED, dying, ended, with_cures
 from tests.rules.diagnosis.test_lost_work import DONE, HELD, REVOKED, Shop, revokes
 from tests.rules.diagnosis.test_open_workflows import IN_CHAIN, part
 from tests.rules.diagnosis.test_progress import NAMED, behind
 from tests.support import WALL_S
+
+SHOP = frozenset({"shop"})
+diagnose_broker = diagnose
 
 #: The subject of an alert, by the first word of its kind.
 SUBJECTS = {"app": "shop", "queue": "orders", "schedule": "nightly", "instance": "w1"}
@@ -75,6 +92,7 @@ def of_deviations():
     yield from usual(after_s=9.0).run("." * 200, after_s=0.3, name="export").findings(**GROWS)
     yield from usual(wait_s=0.5).run("." * 100, 1.0, wait_s=90.0).findings(depth=90, queue=steady)
     yield from stopped.findings(of_names={"beat_period_s": 60.0})
+    yield from with_cures(Broker().run("." * 200, after_s=1.0), 60).findings(**GROWS)
     yield from dying(3, every_s=5.0).findings()
     bereft = usual()
     ended(bereft, "lost")
@@ -95,14 +113,55 @@ def of_lost_work():
 def of_cluster():
     yield from (refuses_tokens(BRANCH_ID, "it was away"), unfinished(BRANCH_ID))
     for cause, words in WORDS.items():
-        yield observed(cause, SUBJECTS.get(words.about, BRANCH_ID), "so", "shop")
+        subject = "b1" if cause is Cause.BRANCH_FAILED else SUBJECTS.get(words.about, BRANCH_ID)
+        yield observed(cause, subject, "so", "shop")
     failed = BranchInfo(id="b1", state=BranchState.FAILED)
     known = ClusterFacts(now=1.0, branches=(failed,), fenced=BRANCH_ID)
     yield from with_cluster(Diagnosis(), known).findings
 
 
-FINDINGS = [*of_situations(), *of_deviations(), *of_lost_work(), *of_cluster()]
-COMMANDS = sorted({each.command for each in FINDINGS if each.command.startswith("cyme ")})
+def of_brokers():
+    return [*of_situations(), *of_deviations(), *of_lost_work()]
+
+
+def beside_a_watch(additions):
+    """Return the findings of the same situations, if a platform runs the workers."""
+    findings = []
+
+    def of_a_watch(known):
+        workers = tuple(watched(each, additions) for each in known.workers)
+        # Only instances and attached workers let a limit be set.
+        limits = known.limits if additions else ()
+        findings.extend(
+            diagnose_broker(
+                replace(known, workers=workers, limits=limits, watched_apps=SHOP)
+            ).findings
+        )
+        return diagnose_broker(known)
+
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (__name__, Broker.__module__, Shop.__module__):
+            patch.setattr(sys.modules[module], "diagnose", of_a_watch)
+        of_brokers()
+    return findings
+
+
+def lines_of(findings):
+    quoted = (line for each in findings for line in re.findall(r"'(cyme [^']*)'", each.advice))
+    commands = (each.command for each in findings if each.command.startswith("cyme "))
+    # The lines differ in little but their moments.
+    return sorted(
+        {re.sub(r"\d{4}-\S+Z", "2020-01-01T00:00:00Z", it) for it in (*commands, *quoted)}
+    )
+
+
+FINDINGS = [*of_brokers(), *of_cluster()]
+COMMANDS = lines_of(FINDINGS)
+WATCHED = [
+    pytest.param(line, additions, id=f"{kind}: {line}")
+    for kind, additions in (("plain", ()), ("attached", tuple(ADDITIONS)))
+    for line in lines_of(beside_a_watch(additions))
+]
 
 
 @pytest.fixture
@@ -167,5 +226,48 @@ def test_a_branch_carries_out_the_command(cli, command):
         words = (*shlex.split(each)[1:], *confirmation, "--timeout", "2")
         if "continue" in each:  # only a real worker keeps a message (tests/system/tasks)
             assert "the message of its task t9 is not kept" in cli(*words, code=Exit.CONFLICT).err
+        elif "rotate-secret" in each:  # tests/system/cluster/test_rotation.py has the sockets
+            assert "Only a running branch" in cli(*words, code=Exit.CONFLICT).err
+        elif "cancel -a" in each:  # no fake reads a queue
+            assert "Only a running branch" in cli(*words, code=Exit.PARTLY).err
         else:
             cli(*words)
+
+
+@pytest.fixture
+def watch(branch):
+    branch.service = service_of(replace(branch.service.parts, watched_app="shop"))
+
+
+@pytest.mark.parametrize(("command", "additions"), WATCHED)
+def test_a_watch_carries_out_the_command(watch, branch, url, cli, command, additions):
+    uuids = ("a", "b", "t1", "t2", "t9")
+    running = tuple(HeldTask(uuid=each, name="mail", began_at=WALL_S, pid=7) for each in uuids)
+    announced = Announcement(additions=frozenset(additions))
+    for node in ("w1", "w2"):
+        branch.surveys.workers[node] = WorkerProfile(
+            queues=("orders",), lasting_queues=("orders",), announcement=announced
+        )
+    branch.service.watching.step()
+    branch.inspections.answers["w1"] = WorkerAnswer(queues=("orders",), tasks=running)
+    branch.inspections.stacks |= dict.fromkeys(uuids, (StackFrame(function="f", file="f", line=1),))
+    branch.surveys.held["w1"] = Holdings(
+        tasks=tuple(OpenTask(it, "mail", "orders") for it in uuids)
+    )
+    branch.surveys.cancel_outcomes["w1"] = CancelOutcome(terminated=frozenset(uuids))
+    events = (TaskEvent(TaskEventKind.STARTED, each, "w1", WALL_S, name="mail") for each in uuids)
+    branch.send_task_events("shop", *events)
+    branch.controls.answers["active"] = {"w1": []}
+    if "--total" in command:
+        cli("limit mail -a shop --at-once 1 --per to")
+    verb = command.split()[1]
+    assert additions or verb not in {"retry", "continue"}  # they would find no message
+    if verb != "continue":  # only a real worker keeps a message (tests/system/tasks)
+        cli(*shlex.split(command)[1:], "--timeout", "2")
+
+
+def test_each_command_that_a_rule_quotes_is_among_those_that_are_run():
+    texts = (text for path in RULES if "diagnosis" in path.parts for text in texts_in(path))
+    quoted = {line for text in texts for line in re.findall(r"'(cyme [^'{]*)", text)}
+    not_run = {line for line in quoted if not any(each.startswith(line) for each in COMMANDS)}
+    assert not_run == set()

@@ -9,6 +9,8 @@ def test_the_options_of_tasks_and_of_the_pool():
     registered = [
         "shop.mail [acks_late=False retry_backoff=0]",
         "shop.export [acks_late=True soft_time_limit=60 retry_backoff=True]",
+        "shop.pay [max_retries=0 autoretry_for=[<class 'OSError'>, <class 'a.B'>]]",
+        "shop.poll [autoretry_for=()]",
         "odd [name]",
     ]
     stats = {
@@ -21,6 +23,8 @@ def test_the_options_of_tasks_and_of_the_pool():
     assert settings.tasks == {
         "shop.mail": TaskOptions(),
         "shop.export": TaskOptions(acks_late=True, has_time_limit=True, has_backoff=True),
+        "shop.pay": TaskOptions(has_autoretry=True, max_retries=0),
+        "shop.poll": TaskOptions(),
         "odd [name]": TaskOptions(),
     }
     assert (settings.has_time_limit, settings.main_bytes) == (True, 2048)

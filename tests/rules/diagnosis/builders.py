@@ -95,7 +95,7 @@ def facts(*workers, depth=5, kind=RABBITMQ, tasks=(), usual_s=None, queue=None, 
         tasks=tasks,
         usual_s=usual_s or {},
         sizes={"shop": 3},
-        **more,
+        **{"address": ("-h", "mq")} | more,
     )
 
 

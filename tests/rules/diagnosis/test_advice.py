@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.features.diagnosis.rules.inputs import FreshFailures, QueueProgress
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
 from cyme.models.task_events import EXPIRED
 from cyme.values import replace
 from tests.rules.diagnosis.builders import active, facts, unrun, watched, worker
@@ -132,6 +132,37 @@ def test_the_waiting_tasks_choose_among_apps(names, command):
 def test_tasks_that_expire_behind_busy_slots_need_a_worker():
     [found] = diagnose(facts(worker("w1", active(1.0)), not_run=(unrun(EXPIRED),))).findings
     assert found.command == "cyme scale shop 4 --like w1"
+
+
+RETRY = "'cyme retry -a shop --name mail --since 1970-01-12T13:"
+
+
+@pytest.mark.parametrize(("additions", "has_line"), [((), False), (["failed-tasks"], True)])
+def test_only_workers_that_keep_failed_tasks_get_the_line_of_a_retry(additions, has_line):
+    own = watched(worker(), additions)
+    [found] = failing("KeyError()").findings(workers=[own], watched_apps=WATCHED)
+    [unknown] = diagnose(
+        facts(own, depth=0, watched_apps=WATCHED, not_run=(unrun("NotRegistered('x')", "x"),))
+    ).findings
+    assert (RETRY in found.advice, "'cyme retry -a" in unknown.advice) == (has_line, has_line)
+    assert ("cyme_worker.attach" in found.advice) != has_line
+
+
+def test_a_rollback_leaves_the_line_that_runs_its_failed_tasks_again():
+    broker = Broker().run("." * 50)
+    broker.release = 1
+    broker.run("F" * 9, after_s=9.0)
+    how = {"of_names": {"withdrawn": frozenset({1})}}
+    [note] = broker.diagnosis(failures={"mail": FreshFailures(9, 0)}, **how).notes
+    assert note.startswith(f"a rollback has left 9 failed tasks of mail ({RETRY}")
+    assert not broker.diagnosis(**how).notes
+
+
+def test_a_tool_that_lacks_its_address_gets_no_line():
+    assert not ToolLine.REDIS_MEMORY.at()
+    asking = ("-h", "mq", "--askpass")
+    assert ToolLine.REDIS_MEMORY.at(asking) == "redis-cli -h mq --askpass info memory"
+    assert "--askpass" not in ToolLine.EXPIRE_RESULTS.at(asking, database=0, seconds=1)
 
 
 def test_an_unknown_app_leaves_no_placeholder():

@@ -37,11 +37,11 @@ STUCK = {
     ),
     "Redis is out of memory": (
         facts(failure="OOM", failure_kind=FailureKind.NO_MEMORY),
-        Cause.BROKER_FULL, "out of memory", "redis-cli info memory",
+        Cause.BROKER_FULL, "out of memory", "redis-cli -h mq info memory",
     ),
     "Redis cannot write to its disk": (
         facts(failure="MISCONF", failure_kind=FailureKind.NO_DISK),
-        Cause.BROKER_FULL, "disk", "redis-cli info persistence",
+        Cause.BROKER_FULL, "disk", "redis-cli -h mq info persistence",
     ),
     "Redis has too many clients": (
         facts(failure="max number of clients reached", failure_kind=FailureKind.TOO_MANY_CLIENTS),
@@ -141,18 +141,18 @@ STUCK = {
     ),
     "Redis restarts without its data": (
         facts(worker(), depth=0, drops=looks(RedisInfo(), RedisInfo(empty_start_s=5))),
-        Cause.BROKER_DROPS, "restarted without its data", "redis-cli config set appendonly yes",
+        Cause.BROKER_DROPS, "restarted without its data", "redis-cli -h mq config set appendonly yes",
     ),
     "Redis restarts right after a look": (
         facts(
             worker(), depth=0,
             drops=looks(RedisInfo(server="a"), RedisInfo(server="b", empty_start_s=30)),
         ),
-        Cause.BROKER_DROPS, "restarted without its data", "redis-cli config set appendonly yes",
+        Cause.BROKER_DROPS, "restarted without its data", "redis-cli -h mq config set appendonly yes",
     ),
     "Redis is full at the first look": (
         facts(drops=looks(RedisInfo(evicted=9, policy="allkeys-lfu", used_part=1.0))),
-        Cause.BROKER_DROPS, "allkeys-lfu", "redis-cli config set maxmemory-policy",
+        Cause.BROKER_DROPS, "allkeys-lfu", "redis-cli -h mq config set maxmemory-policy",
     ),
     "a pool is idle between quick tasks": (
         facts(
@@ -172,11 +172,11 @@ STUCK = {
     ),
     "Redis evicts queues": (
         facts(
-            worker(), depth=0, kind=REDIS, address="-h mq -p 1",
+            worker(), depth=0, kind=REDIS,
             drops=looks(RedisInfo(), RedisInfo(evicted=9, policy="allkeys-lru")),
         ),
         Cause.BROKER_DROPS, "allkeys-lru",
-        "redis-cli -h mq -p 1 config set maxmemory-policy volatile-lru",
+        "redis-cli -h mq config set maxmemory-policy volatile-lru",
     ),
     **{
         f"the limit of {limit} is too low": (

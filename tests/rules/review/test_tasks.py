@@ -1,5 +1,7 @@
 """Each mistake of a task gets its item. Its careful twin, and its cure, get none."""
 
+import pytest
+
 from cyme.features.review.rules.inputs import BeatEntry, Retried
 from cyme.features.review.rules.items import Check
 from cyme.monitoring.accounts.kinds import LOST

@@ -4,6 +4,7 @@ import os
 import pty
 import select
 import subprocess
+import termios
 import time
 from contextlib import contextmanager, suppress
 
@@ -58,6 +59,7 @@ class Server:
     def run(self, line, shell="sh", **values):
         """Run a line in a terminal, type the password when it asks, and return the screen."""
         ours, theirs = pty.openpty()
+        termios.tcsetwinsize(ours, (24, 80))  # or redis-cli asks the terminal for its width
         command = [shell, "-c", line.at(self.address, **values)]
         terminal = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
         process = subprocess.Popen(command, env=os.environ | {"TERM": "xterm"}, **terminal)
@@ -72,7 +74,10 @@ class Server:
                 elif b"assword:" in screen and not is_typed:
                     is_typed = bool(os.write(ours, f"{PASSWORD}\r".encode()))
         os.close(ours)
-        assert process.wait(5) == 0, screen
+        try:
+            assert process.wait(5) == 0, screen
+        finally:
+            process.kill()
         return screen.decode()
 
 

@@ -181,7 +181,7 @@ _SILENT: Final = _Words(
 )
 _OFF: Final = _Words(
     "heartbeats arrive, so task events are switched off or refused",
-    f"'celery control enable_events' switches them on. {_PERMISSIONS}",
+    f"Restart them with -E, and check whether a program sends disable_events. {_PERMISSIONS}",
 )
 _SOME: Final = _Words(
     "the broker has dropped them, or their connection was broken for a while",

@@ -145,7 +145,7 @@ def test_a_task_of_another_queue_does_not_explain_a_hidden_message():
 
 def test_a_broker_that_is_out_of_memory_is_full_and_not_away():
     found = brokers.broker_trouble(facts(failure="OOM", failure_kind=FailureKind.NO_MEMORY))
-    assert (found.cause, found.command) == (Cause.BROKER_FULL, "redis-cli info memory")
+    assert (found.cause, found.command) == (Cause.BROKER_FULL, "redis-cli -h mq info memory")
 
 
 def test_tasks_were_sent_elsewhere_if_their_workers_use_another_broker():
