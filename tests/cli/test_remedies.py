@@ -29,6 +29,7 @@ from cyme.values import replace
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID
+from tests.api.test_watched_workers import ANSWERS
 from tests.controller.house import service_of
 from tests.house.test_advice import RULES, texts_in
 from tests.rules.diagnosis.builders import (
@@ -149,10 +150,9 @@ def beside_a_watch(additions):
 def lines_of(findings):
     quoted = (line for each in findings for line in re.findall(r"'(cyme [^']*)'", each.advice))
     commands = (each.command for each in findings if each.command.startswith("cyme "))
-    # The lines differ in little but their moments.
-    return sorted(
-        {re.sub(r"\d{4}-\S+Z", "2020-01-01T00:00:00Z", it) for it in (*commands, *quoted)}
-    )
+    # The fixtures have no task with the high numbers of a long day.
+    lines = (re.sub(r"\bt\d\d+", "t1", each) for each in (*commands, *quoted))
+    return sorted({re.sub(r"\d{4}-\S+Z", "2020-01-01T00:00:00Z", it) for it in lines})
 
 
 FINDINGS = [*of_brokers(), *of_cluster()]
@@ -241,23 +241,27 @@ def watch(branch):
 
 @pytest.mark.parametrize(("command", "additions"), WATCHED)
 def test_a_watch_carries_out_the_command(watch, branch, url, cli, command, additions):
+    node = "w1@box"
+    command = command.replace(" w1", f" {node}")
     uuids = ("a", "b", "t1", "t2", "t9")
     running = tuple(HeldTask(uuid=each, name="mail", began_at=WALL_S, pid=7) for each in uuids)
     announced = Announcement(additions=frozenset(additions))
-    for node in ("w1", "w2"):
-        branch.surveys.workers[node] = WorkerProfile(
+    for name in (node, "w2@box"):
+        branch.surveys.workers[name] = WorkerProfile(
             queues=("orders",), lasting_queues=("orders",), announcement=announced
         )
     branch.service.watching.step()
-    branch.inspections.answers["w1"] = WorkerAnswer(queues=("orders",), tasks=running)
+    branch.inspections.answers[node] = WorkerAnswer(queues=("orders",), tasks=running)
     branch.inspections.stacks |= dict.fromkeys(uuids, (StackFrame(function="f", file="f", line=1),))
-    branch.surveys.held["w1"] = Holdings(
+    branch.surveys.held[node] = Holdings(
         tasks=tuple(OpenTask(it, "mail", "orders") for it in uuids)
     )
-    branch.surveys.cancel_outcomes["w1"] = CancelOutcome(terminated=frozenset(uuids))
-    events = (TaskEvent(TaskEventKind.STARTED, each, "w1", WALL_S, name="mail") for each in uuids)
+    branch.surveys.cancel_outcomes[node] = CancelOutcome(terminated=frozenset(uuids))
+    events = (TaskEvent(TaskEventKind.STARTED, each, node, WALL_S, name="mail") for each in uuids)
     branch.send_task_events("shop", *events)
-    branch.controls.answers["active"] = {"w1": []}
+    branch.surveys.cancel_outcomes["w2@box"] = CancelOutcome()
+    branch.surveys.held["w2@box"] = Holdings()
+    branch.controls.answers |= {name: {node: answer} for name, answer in ANSWERS.items()}
     if "--total" in command:
         cli("limit mail -a shop --at-once 1 --per to")
     verb = command.split()[1]

@@ -141,14 +141,16 @@ STUCK = {
     ),
     "Redis restarts without its data": (
         facts(worker(), depth=0, drops=looks(RedisInfo(), RedisInfo(empty_start_s=5))),
-        Cause.BROKER_DROPS, "restarted without its data", "redis-cli -h mq config set appendonly yes",
+        Cause.BROKER_DROPS, "restarted without its data",
+        "redis-cli -h mq config set appendonly yes",
     ),
     "Redis restarts right after a look": (
         facts(
             worker(), depth=0,
             drops=looks(RedisInfo(server="a"), RedisInfo(server="b", empty_start_s=30)),
         ),
-        Cause.BROKER_DROPS, "restarted without its data", "redis-cli -h mq config set appendonly yes",
+        Cause.BROKER_DROPS, "restarted without its data",
+        "redis-cli -h mq config set appendonly yes",
     ),
     "Redis is full at the first look": (
         facts(drops=looks(RedisInfo(evicted=9, policy="allkeys-lfu", used_part=1.0))),

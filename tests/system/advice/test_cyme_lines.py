@@ -90,6 +90,6 @@ def test_a_long_task_gets_an_instance_that_takes_nothing_else(start_branch, redi
             shop.wait_for(4 * rounds)
         [item] = eventually(lambda: shop.branch.get("/cluster/review/")["open"])
         shop.run(re.search(r"'(cyme [^']*)'", item["advice"])[1])
-        queues = {it["name"]: it["queues"] for it in shop.branch.get("/cluster/instances/")}
-        del queues["w1"]
-        assert list(queues.values()) == [["slow"]]
+        [added] = set(shop.branch.get("/shop/instances/")) - {"w1"}
+        shop.branch.running("shop", added)
+        assert list(shop.branch.get(f"/shop/instances/{added}/queues/")) == ["slow"]
