@@ -141,6 +141,12 @@ def test_cyme_neither_drives_nor_undoes_it():
     assert "deploy again" in failed_release(replace(FAILED, label=None)).advice
 
 
+def test_a_failed_release_names_the_retry_if_a_worker_has_run_it():
+    failed = FAILED, replace(FAILED, label=None, first="w1"), replace(FAILED, label=None, first="")
+    advices = (failed_release(each).advice for each in failed)
+    assert ["'cyme retry -a shop --since" in each for each in advices] == [True, True, False]
+
+
 def test_a_name_is_short_and_printable():
     assert (release_name(" v\x1b1\n"), len(release_name("x" * 999))) == ("v1", 200)
 

@@ -5,6 +5,7 @@ import pytest
 from cyme.features.review.rules.items import Check
 from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import Holding
+from cyme.models.task_events import handled_class_in
 from cyme.values import replace
 from tests.rules.diagnosis.builders import NOW, active
 from tests.rules.review.builders import Past, run, task, worker
@@ -92,6 +93,15 @@ def test_the_item_about_retries_names_an_error_that_was_retried():
     item = of(Check.RETRY_WITHOUT_BACKOFF, task(past, retried=retried(0, 2, 4, 6)))
     assert "autoretry_for=(ConnectionError,)" in item.cure
     assert item.distance.startswith("The retries load the service")
+
+
+def test_the_traceback_of_a_retry_shows_the_module_of_the_error_that_the_task_has_caught():
+    frames = 'Traceback (most recent call last):\n  File "shop.py", line 1, in mail\n    call()\n'
+    handling = "\n\nDuring handling of the above exception, another exception occurred:\n\n"
+    errors = "OSError: refused", "redis.exceptions.ConnectionError: away\nfor.good", ""
+    traceback = handling.join(frames + each for each in errors)
+    assert handled_class_in(traceback) == "redis.exceptions.ConnectionError"
+    assert handled_class_in(frames) == handled_class_in(f"a cut message{handling}{frames}") == ""
 
 
 def test_one_retry_of_each_task_shows_no_pace():

@@ -76,7 +76,7 @@ def test_a_backlog_and_a_trend_that_is_too_short_for_a_forecast_are_no_item():
 
 
 def test_a_redis_that_hides_its_memory_has_not_passed_and_another_broker_has_no_such_check():
-    assert "does not report its memory" in of_redis(0, max_bytes=0)
+    assert "does not report its memory" in of_redis(0, max_bytes=0, machine_bytes=0)
     assert outcome(Check.REDIS_FILLING, facts(kind=RABBITMQ)) is False
 
 

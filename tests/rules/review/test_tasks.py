@@ -231,7 +231,7 @@ def test_an_outage_that_is_answered_at_a_fixed_pace():
 
 
 def retrying(handled_class, starts=(0, 1, 2, 3), started_at=1000.0, **options):
-    own = worker(options={"max_retries": 3} | options, model={"started_at": started_at})
+    own = worker(options={"max_retries": 3} | options, model={"online_since": started_at})
     past = Past().raises(AWAY, 8, retries=3, handled_class=handled_class)
     return of(Check.RETRY_WITHOUT_BACKOFF, task(past, own, retried=retried(*starts)))
 
