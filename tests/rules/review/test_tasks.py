@@ -230,8 +230,9 @@ def test_an_outage_that_is_answered_at_a_fixed_pace():
     assert "run out after 6 s, and 8 recent" in of(Check.RETRY_WITHOUT_BACKOFF, failed).distance
 
 
-def retrying(handled_class, starts=(0, 1, 2, 3), started_at=1000.0, **options):
-    own = worker(options={"max_retries": 3} | options, model={"online_since": started_at})
+def retrying(handled_class, starts=(0, 1, 2, 3), age_s=60.0, **options):
+    own = worker(options={"max_retries": 3} | options)
+    own = replace(own, facts=replace(own.facts, state_s=age_s))
     past = Past().raises(AWAY, 8, retries=3, handled_class=handled_class)
     return of(Check.RETRY_WITHOUT_BACKOFF, task(past, own, retried=retried(*starts)))
 
@@ -273,9 +274,9 @@ def test_the_cure_keeps_the_errors_the_pause_and_the_retries_of_the_task(how, op
 def test_an_option_that_has_no_effect_is_no_back_off():
     assert "ignores retry_backoff" in retrying("ConnectionError", has_backoff=True).advice
     both = {"has_backoff": True, "has_autoretry": True}
-    assert retrying("ConnectionError", started_at=-1.0, **both).cure == ""
+    assert retrying("ConnectionError", age_s=NOW + 1, **both).cure == ""
     assert retrying("ConnectionError", **both) is True  # the retries were those of earlier code
-    assert retrying("ConnectionError", (0, 1, 3, 4), started_at=-1.0, **both) is True
+    assert retrying("ConnectionError", (0, 1, 3, 4), age_s=NOW + 1, **both) is True
 
 
 def test_attempts_that_the_history_has_dropped_are_no_pause():

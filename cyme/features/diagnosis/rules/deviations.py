@@ -198,7 +198,8 @@ def loops(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
 
 def _with_cancel(facts: Facts, name: NameFacts) -> str:
     line = join(["cyme", "cancel", "-a", name.app, "--name", name.name])
-    return f" with '{line}'" if name.app and not facts.kind.is_relayed else ""
+    reads_queues = facts.kind.shows_messages or facts.kind.lends_messages
+    return f" with '{line}'" if name.app and reads_queues else ""
 
 
 def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:

@@ -45,13 +45,13 @@ def outage_of(account: Account) -> Kind | None:
     return max(retried, key=lambda each: each.last_at)
 
 
-def without_backoff(_facts: ReviewFacts, task: ReviewedTask) -> Statement:
+def without_backoff(facts: ReviewFacts, task: ReviewedTask) -> Statement:
     kind = outage_of(task.account)
     pauses_s = [_pauses_s(each) for each in task.retried]
     latest = [each for each in pauses_s if len(each) > 1][:TASKS_MIN]
     if kind is None or len(latest) < TASKS_MIN:
         return Fine()
-    if _may_back_off(task):
+    if _may_back_off(facts, task):
         return Fine()
     first_s = median(each[0] for each in latest)
     last_s = median(each[-1] for each in latest)
@@ -62,7 +62,7 @@ def without_backoff(_facts: ReviewFacts, task: ReviewedTask) -> Statement:
     return _item(task, kind, last_s, burst)
 
 
-def _may_back_off(task: ReviewedTask) -> bool:
+def _may_back_off(facts: ReviewFacts, task: ReviewedTask) -> bool:
     """Return whether Celery may choose the pauses. They are random then, and need not grow.
 
     A task's own call of ``retry()`` ignores the options. Equal pauses on the present workers show
@@ -70,7 +70,7 @@ def _may_back_off(task: ReviewedTask) -> bool:
     """
     if not any(it.has_backoff and it.has_autoretry for _, it in task.options()):
         return False
-    since = max(each.facts.model.started_at for each in task.workers)
+    since = facts.now - min(each.facts.state_s for each in task.workers)
     present = [it for it in task.retried if len(it.attempts) > 1 and it.attempts[0][0] > since]
     pauses_s = [pause_s for each in present for pause_s in _pauses_s(each)]
     return len(pauses_s) < BURST_RETRIES_MIN or max(pauses_s) - min(pauses_s) > EQUAL_S
