@@ -62,3 +62,22 @@ def test_a_finding_is_muted_on_the_overview_and_unmuted_among_the_alerts(
     press(mutes, "Unmute")
     expect(mutes).to_contain_text("Nothing is muted.")
     assert branch.member("/cluster/why/", "stuck")
+
+
+def test_an_item_of_the_review_has_a_line_to_copy_only_if_it_has_a_cure(cluster, open_page):
+    texts = {"reason": "shop.mail retries.", "distance": "It is near.", "advice": "Mend it."}
+    item = {
+        "check": "early-ack",
+        "app": "",
+        "evidence": [],
+        "mutes": [],
+        "is_certain": True,
+    } | texts
+    cure = "from shop import Away as ShopAway\n@app.task(autoretry_for=(ShopAway,))"
+    items = [item | {"subject": "a", "cure": cure}, item | {"subject": "b", "cure": ""}]
+    review = {"open": items, "muted": [], "passed": [], "unknown": []}
+    page = open_page(cluster[0], "/admin/about")
+    page.route("**/cluster/review/", lambda route: route.fulfill(json=review))
+    page.evaluate(GO, "/admin/review")
+    expect(page.locator(".review-items > li")).to_have_count(2)
+    assert page.locator(".review-items pre").all_inner_texts() == [cure]
