@@ -341,7 +341,7 @@ def test_periodic_runs_that_overlap(site, empty_broker_url):
     file.write_text(file.read_text().replace('\n"schedule": 3,', f"\n{item.cure}"))
     kill(beat)
     site.celery("beat")
-    assert site.has_passed("periodic-overlap")
+    assert site.has_passed("periodic-overlap", 240)  # the watch still has the old interval
 
 
 SWEEPS = """
