@@ -245,7 +245,7 @@ def test_a_watch_carries_out_the_command(watch, branch, url, cli, command, addit
     command = command.replace(" w1", f" {node}")
     uuids = ("a", "b", "t1", "t2", "t9")
     running = tuple(HeldTask(uuid=each, name="mail", began_at=WALL_S, pid=7) for each in uuids)
-    announced = Announcement(additions=frozenset(additions))
+    announced = Announcement("shop" if additions else "", additions=frozenset(additions))
     for name in (node, "w2@box"):
         branch.surveys.workers[name] = WorkerProfile(
             queues=("orders",), lasting_queues=("orders",), announcement=announced
@@ -263,11 +263,14 @@ def test_a_watch_carries_out_the_command(watch, branch, url, cli, command, addit
     branch.surveys.held["w2@box"] = Holdings()
     branch.controls.answers |= {name: {node: answer} for name, answer in ANSWERS.items()}
     if "--total" in command:
-        cli("limit mail -a shop --at-once 1 --per to")
+        cli("limit mail -a shop --at-once 1 --per to", code=None)
     verb = command.split()[1]
     assert additions or verb not in {"retry", "continue"}  # they would find no message
     if verb != "continue":  # only a real worker keeps a message (tests/system/tasks)
-        cli(*shlex.split(command)[1:], "--timeout", "2")
+        ran = cli(*shlex.split(command)[1:], "--timeout", "2", code=None)
+        lacks_broker = ran.code == Exit.PARTLY and "Only a running branch has open_rules" in ran.err
+        assert ran.code == Exit.OK or lacks_broker, ran
+        assert "ignore the limit" not in ran.err
 
 
 def test_each_command_that_a_rule_quotes_is_among_those_that_are_run():

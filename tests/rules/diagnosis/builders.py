@@ -43,6 +43,7 @@ def supervised(name="w1", app="shop", **fields):
 def watched(known, additions=()):
     """The same facts about a worker that no branch has started."""
     model = replace(known.model, node=known.instance, instance=None, additions=tuple(additions))
+    model = replace(model, announced_app=model.app if additions else "")
     return replace(known, model=model, has_known_settings=False)
 
 

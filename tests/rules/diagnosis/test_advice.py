@@ -3,10 +3,13 @@
 import pytest
 
 from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import FreshFailures, QueueProgress
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
+from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.models.task_events import EXPIRED
 from cyme.values import replace
+from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import active, facts, unrun, watched, worker
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.system.incidents import INCIDENTS
@@ -156,6 +159,19 @@ def test_a_rollback_leaves_the_line_that_runs_its_failed_tasks_again():
     [note] = broker.diagnosis(failures={"mail": FreshFailures(9, 0)}, **how).notes
     assert note.startswith(f"a rollback has left 9 failed tasks of mail ({RETRY}")
     assert not broker.diagnosis(**how).notes
+
+
+@pytest.mark.parametrize(("announced", "is_advised"), [("shop", True), ("", False)])
+def test_no_limit_is_advised_that_the_workers_would_ignore(announced, is_advised):
+    own = watched(worker(), ADDITIONS)
+    own = replace(own, model=replace(own.model, announced_app=announced))
+    limit = Remedy(RemedyAction.LIMIT_AT_ONCE, "shop", name="mail", size=1)
+    flood = Finding(cause=Cause.TASK_FLOODS, app="shop", reason="It floods.", remedy=limit)
+    found = for_watched(facts(own, watched_apps=WATCHED), flood)
+    assert (found.command == limit.command, "CYME_APP" in found.advice) == (
+        is_advised,
+        not is_advised,
+    )
 
 
 def test_a_tool_that_lacks_its_address_gets_no_line():

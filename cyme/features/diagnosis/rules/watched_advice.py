@@ -13,6 +13,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.running_workers import why_unlimited
 from cyme.text.words import listed
 from cyme.values import replace
 from cyme.worker_protocol.additions import ADDITIONS
@@ -21,7 +22,7 @@ _RESTART: Final = "Restart {workers} on your platform; Cyme only watches."
 _STACK: Final = "On the machine of {workers}, py-spy can show what a process waits for."
 _MORE: Final = "Start another worker for {queue}, or raise the concurrency."
 _RETRY: Final = "failed-tasks", "Cyme can run failed tasks again"
-_LIMIT: Final = "limits", "Cyme can limit the task"
+_LIMIT: Final = "limits", "With CYME_APP set, Cyme can limit the task"
 
 #: The addition with which an action works, and what a worker gains by it.
 _NEEDS: Final[dict[str, tuple[str, str]]] = {
@@ -83,6 +84,8 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
     workers = [each for each in of_app if not each.model.is_supervised]
     named = [each for each in workers if not each.names.isdisjoint(nodes)]
     lacks = {name for it in named or workers for name in ADDITIONS.keys() - it.model.additions}
+    if any(why_unlimited(finding.app, each.model) for each in named or workers):
+        lacks.add("limits")
     action = remedy.action if remedy else ""
     if action == RemedyAction.RETRY:
         return finding  # its rule has checked that the workers keep failed tasks
