@@ -57,8 +57,11 @@ def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_look
         (
             None,
             replace(DONE, state=RetryState.FAILED, reason="no broker"),
-            "run again: no broker. If its arguments are recorded in part, 'cyme correct' takes the "
-            "others. Otherwise send it as a new task. Its workers keep none.",
+            (
+                "run again: no broker. If its arguments are recorded in part, "
+                "'cyme correct' takes the others. Otherwise send it as a new task. "
+                "Its workers keep none."
+            ),
         ),
     ],
 )

@@ -260,6 +260,9 @@ def test_a_queue_has_the_maximum_of_its_group_or_else_of_its_app(shop, finder):
     assert maximums() == [(5, ""), (5, "orders")]
     shop.operator.scaling.put_group("shop", ("orders",), {"max": 2})
     assert maximums() == [(5, ""), (2, "orders")]
+    shop.operator.scaling.put("shop", {"max": 6}, until=shop.clock.wall() + 60)
+    temporary = [it.has_temporary_bounds for it in finder.first_look(shop.question(), ())]
+    assert temporary == [True, False]
     shop.operator.scaling.pause("shop")
     assert maximums() == [(None, ""), (None, "")]
 

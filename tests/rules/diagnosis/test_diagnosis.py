@@ -139,6 +139,13 @@ STUCK = {
         ),
         Cause.SLOTS_BUSY, "arrive faster", "cyme scale shop --max 2 --queues a,orders",
     ),
+    "the scaler has reached a temporary maximum": (
+        facts(
+            worker("w1", active(0.1)), depth=9000,
+            queue={"is_growing": True, "workers_max": 1, "has_temporary_bounds": True},
+        ),
+        Cause.SLOTS_BUSY, "arrive faster", "cyme describe app shop",
+    ),
     "Redis restarts without its data": (
         facts(worker(), depth=0, drops=looks(RedisInfo(), RedisInfo(empty_start_s=5))),
         Cause.BROKER_DROPS, "restarted without its data",

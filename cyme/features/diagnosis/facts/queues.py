@@ -231,7 +231,7 @@ class QueueFactFinder(UseCases):
         length_max = arguments.get("x-max-length")
         ttl_ms = arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
-        workers_max, group = self._scaling(row.app, row.name)
+        workers_max, group, is_temporary = self._scaling(row.app, row.name)
         release = self._records.release(row.app)
         return QueueFacts(
             name=row.name,
@@ -256,21 +256,22 @@ class QueueFactFinder(UseCases):
             rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
             workers_max=workers_max,
             group=group,
+            has_temporary_bounds=is_temporary,
             release=release.number if release and release.state in OPEN else None,
         )
 
-    def _scaling(self, app: str, queue: str) -> tuple[int | None, str]:
-        """Return ``workers_max`` and ``group`` of a queue's facts."""
+    def _scaling(self, app: str, queue: str) -> tuple[int | None, str, bool]:
+        """Return ``workers_max``, ``group`` and ``has_temporary_bounds`` of a queue's facts."""
         records = self._records
         now = self._clock.wall()
         if pause_of(records, app, now) is not None:
-            return None, ""
-        bounds = (scaling_of(records, app) or Scaling()).at(now).bounds
-        app_max = bounds.max if bounds else None
+            return None, "", False
+        scaling = (scaling_of(records, app) or Scaling()).at(now)
+        app_max = scaling.bounds.max if scaling.bounds else None
         for _, group in group_scalings_of(records, app):
             if queue in group.queues and (own := group.at(now).bounds):
-                return own.max or app_max, ",".join(group.queues)
-        return app_max, ""
+                return own.max or app_max, ",".join(group.queues), bool(group.at(now).temporary)
+        return app_max, "", bool(scaling.temporary)
 
     def _arguments(self, app: App, name: str) -> Mapping[str, object]:
         """Return the arguments that Cyme or the application declares a queue with."""

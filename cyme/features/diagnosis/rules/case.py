@@ -248,6 +248,8 @@ class Case(Struct, frozen=True, dict=True):
 
     def one_more(self, worker: WorkerFacts) -> Remedy:
         """Return the remedy that adds a worker like an existing one."""
+        if self.queue.has_temporary_bounds:  # a new maximum would end them
+            return Remedy(RemedyAction.DESCRIBE_APP, worker.app)
         if (most := self.queue.workers_max) is not None:
             return Remedy(RemedyAction.SCALE_MAX, worker.app, queue=self.queue.group, size=most + 1)
         size = self.facts.sizes.get(worker.app, len(self.facts.workers))

@@ -33,6 +33,7 @@ class QueueFacts(Struct, frozen=True, kw_only=True):
         ttl_s: The ``x-message-ttl`` that it is declared with, in seconds.
         workers_max: How many workers the scaler may run for it; None if it is not scaled.
         group: The queues of its group with commas, if that has a scaling policy of its own.
+        has_temporary_bounds: Whether that policy, or else the app's, has bounds that end.
         release: The number of its app's release, while that is under way.
         sender: The app whose workers send to a queue that no app declares.
     """
@@ -63,6 +64,7 @@ class QueueFacts(Struct, frozen=True, kw_only=True):
     release: int | None = None
     sender: str = ""
     depth_doubt: str = ""
+    has_temporary_bounds: bool = False
 
 
 class Pile(Struct, frozen=True, kw_only=True):
