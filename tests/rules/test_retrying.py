@@ -118,6 +118,7 @@ def test_only_the_first_tasks_in_doubt_are_named():
     assert rules.note_on_doubt(uuids[:10]).endswith("i, j")
     assert rules.note_on_doubt(uuids).endswith("i, j, ...")
     assert "since: 11." in rules.note_on_doubt(uuids)
+    assert rules.note_on_unsure(uuids[:2]) == "These tasks may have been sent: a, b."
 
 
 @pytest.mark.parametrize(

@@ -342,14 +342,20 @@ def note_on_doubt(uuids: Sequence[str]) -> str:
     """Return a sentence about the tasks that were left out because they may have run again."""
     if not uuids:
         return ""
-    named = ", ".join(uuids[:NAMED_MAX])
-    if len(uuids) > NAMED_MAX:
-        named += ", ..."
     return (
         f"Failed tasks left out because they may have succeeded since: {len(uuids)}. A branch did "
         "not answer, or its task history does not reach back to their failure. To send one anyway, "
-        f"retry it by its id: {named}"
+        f"retry it by its id: {_first_of(uuids)}"
     )
+
+
+def note_on_unsure(uuids: Sequence[str]) -> str:
+    """Return a sentence that names the tasks whose sending was cut off."""
+    return f"These tasks may have been sent: {_first_of(uuids)}." if uuids else ""
+
+
+def _first_of(uuids: Sequence[str]) -> str:
+    return ", ".join(uuids[:NAMED_MAX]) + (", ..." if len(uuids) > NAMED_MAX else "")
 
 
 def note_on_unsent(count: int, uuid: str, why: str) -> str:

@@ -152,8 +152,8 @@ class RetryRun:
         return len(self._refused | self._anew.refused)
 
     @property
-    def unsure(self) -> int:
-        return len(self._unsure | self._cut_off | self._anew.unsure)
+    def unsure(self) -> set[str]:
+        return self._unsure | self._cut_off | self._anew.unsure
 
     @property
     def refusal(self) -> CymeError | None:

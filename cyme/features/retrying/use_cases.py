@@ -436,7 +436,7 @@ class TaskRetries(UseCases):
             sent=run.sent,
             succeeded=len(run.succeeded),
             refused=run.refused,
-            unsure=run.unsure,
+            unsure=len(run.unsure),
             in_chord=len(run.in_chord),
             gave_way=run.gave_way,
             repeated=len(run.repeated),
@@ -447,6 +447,7 @@ class TaskRetries(UseCases):
 
 def _notes_of(run: RetryRun) -> Iterator[str]:
     yield rules.note_on_doubt(sorted(run.in_doubt - run.selected))
+    yield rules.note_on_unsure(sorted(run.unsure))
     if run.options.anew and run.unsendable is not None:
         uuid, error = run.unsendable
         yield rules.note_on_unsent(run.unsendables, uuid, error.detail)

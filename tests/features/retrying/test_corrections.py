@@ -177,6 +177,7 @@ def test_a_task_whose_sending_was_cut_off_is_sent_again_only_by_force(house, mon
             correct(house)
     with pytest.raises(Conflict, match="cannot tell whether"):
         correct(house)
+    assert "may have been sent: a." in retry_all(house).reason
     assert (retry_all(house).unsure, open_failures(house), house.tasks.requests) == (1, ["a"], [])
     assert not correct(house, force=True).is_repeated
 
