@@ -194,6 +194,13 @@ class Session:
 
     # --- prompts ----------------------------------------------------------------------------------
 
+    def answer(self, question: str) -> str:
+        """Ask on the terminal, and return the answer in lower case."""
+        sys.stdout.flush()
+        sys.stderr.write(f"{question} ")
+        sys.stderr.flush()
+        return sys.stdin.readline().strip().lower()
+
     def confirm(self, action: str, count: int) -> None:
         """Raise ``CommandFailed`` unless the user confirms or gave ``--yes``.
 
@@ -206,11 +213,7 @@ class Session:
         if self.given.yes or count < 1:
             return
         if environment.may_ask():
-            sys.stdout.flush()
-            sys.stderr.write(f"{one_line(action)}? [y/N] ")
-            sys.stderr.flush()
-            answer = sys.stdin.readline()
-            if answer.strip().lower() not in {"y", "yes"}:
+            if self.answer(f"{one_line(action)}? [y/N]") not in {"y", "yes"}:
                 raise CommandFailed("Nothing was done.", Exit.REFUSED)
         elif count >= MANY:
             raise CommandFailed(

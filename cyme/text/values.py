@@ -169,21 +169,6 @@ def _values_among(parts: Sequence[Node], key: str, text: str) -> Iterator[str]:
             yield from (each.text_in(text) for each in items if each.kind in {WORD, STRING})
 
 
-def down_to(depth_max: int, text: str) -> str:
-    """Return a text with a gap for each deeper group. As in Celery, a call stays whole."""
-    gaps: list[Change] = []
-    waiting = [(read(text), 0)]
-    while waiting:
-        parts, depth = waiting.pop()
-        for at, node in enumerate(parts):
-            is_call = at > 0 and parts[at - 1].kind is WORD
-            if node.parts and not is_call and depth < depth_max:
-                waiting.append((list(node.parts), depth + 1))
-            elif node.parts and not is_call:
-                gaps.append((node.parts[0].start, node.parts[-1].end, CUT))
-    return changed(text, gaps)
-
-
 def changed(text: str, changes: Iterable[Change]) -> str:
     """Return a text with changes. One that begins inside an earlier one extends that."""
     pieces: list[str] = []

@@ -1,6 +1,7 @@
 """A worker reports what Celery's text of the arguments leaves out, while a branch asks for it."""
 
 import pytest
+from celery.app.amqp import AMQP
 from celery.worker.state import SOFTWARE_INFO
 
 from cyme.inside.worker import deep_arguments
@@ -44,3 +45,20 @@ def test_the_description_of_a_sender_wins(receipt):
 @pytest.mark.parametrize("args", [(4711,), (NESTED, "x" * DEEP_CHARS_MAX), (NESTED, "x" * 99_999)])
 def test_arguments_without_a_gap_or_of_a_large_size_stay_as_celery_has_them(receipt, args):
     assert "cyme_args" not in receipt(args=args)
+
+
+def test_a_message_without_texts_is_described_by_its_body(receipt, monkeypatch):
+    create = AMQP.as_task_v2
+
+    def without_texts(*args, **options):
+        message = create(*args, **options)
+        del message.headers["argsrepr"], message.headers["kwargsrepr"]
+        return message
+
+    monkeypatch.setattr(AMQP, "as_task_v2", without_texts)
+    fields = receipt(args=(4711,), kwargs={"to": "ann"})
+    assert (fields["cyme_args"], fields["cyme_kwargs"]) == ("(4711,)", "{'to': 'ann'}")
+
+
+def test_an_empty_description_hides_the_arguments(receipt):
+    assert "4711" not in receipt(args=(4711,), argsrepr="").get("cyme_args", "")

@@ -1,5 +1,6 @@
 """Tasks are sent, run again and cancelled; the command does it through the client."""
 
+import io
 import json
 from datetime import UTC, datetime
 
@@ -74,16 +75,30 @@ def test_a_search_warns_if_arguments_are_not_recorded(cli, branch, failed, comma
 
 @pytest.mark.parametrize("command", ["retry", "cancel"])
 @pytest.mark.parametrize(
-    ("has_terminal", "options", "searches"),
-    [(True, "", True), (True, "--yes", False), (False, "", False)],
+    ("has_terminal", "options", "answer", "searches"),
+    [
+        (True, "", "y", True),
+        (True, "", "n", False),
+        (True, "--yes", "y", False),
+        (False, "", "y", False),
+    ],
 )
-def test_a_script_searches_no_arguments_unless_it_asks_for_that(
-    cli, branch, failed, monkeypatch, command, has_terminal, options, searches
+def test_a_line_searches_no_arguments_unless_its_user_asks_for_that(
+    cli, branch, failed, monkeypatch, command, has_terminal, options, answer, searches
 ):
     branch.service.telemetry.watched_apps.own = "foo"
     monkeypatch.setattr("cyme.cli.environment.may_ask", lambda: has_terminal)
+    monkeypatch.setattr("sys.stdin", io.StringIO(f"{answer}\n"))
     said = cli(f"{command} -a foo -q 4711 --dry-run {options}").err
-    assert ("show_arguments=true" in said, "add --arguments" in said) == (searches, not searches)
+    assert ("show_arguments=true" in said) == searches
+    assert ("add --arguments" in said) != ("too? [Y/n]" in said)
+
+
+def test_a_number_matches_no_worker_although_no_arguments_are_recorded(cli, branch, failed):
+    event = TaskEvent(TaskEventKind.FAILED, "d", "w-42@pod", WALL_S, name="shop.add")
+    branch.send_task_events("foo", event)
+    assert "1 failed task matches" in cli("retry -q 42 --no-arguments --dry-run").err
+    assert "0 failed tasks match" in cli("retry -q 42 --arguments --dry-run").err
 
 
 def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, branch, failed):
@@ -91,21 +106,20 @@ def test_a_cancel_by_a_search_counts_the_tasks_whose_arguments_are_cut(cli, bran
     branch.browser.tasks = [
         OpenTask("d", "shop.add", "orders", unmasked=Unmasked("(['item', ...], ...)")),
         OpenTask("e", "shop.add", "orders", unmasked=Unmasked("('bob',)")),
+        OpenTask("f", "shop.add", "orders", unmasked=Unmasked()),
     ]
     ran = cli("cancel -a foo -q ann --arguments --yes", code=Exit.PARTLY)
-    assert "The arguments of 1 other task are cut" in ran.out + ran.err
+    assert "The arguments of 2 other tasks are cut or unknown" in ran.out + ran.err
 
 
-def test_a_cancel_lists_its_tasks_and_matches_by_key_only_on_request(cli, branch, failed):
+@pytest.mark.parametrize("option", ["--arguments", "--deep"])
+def test_a_cancel_lists_its_tasks_and_matches_by_key(cli, branch, failed, option):
     branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
     branch.browser.tasks = [
         OpenTask("d", "ship", "orders", unmasked=Unmasked("()", "{'order': 4711, 'jwt': 'x'}")),
         OpenTask("e", "ship", "orders", unmasked=Unmasked("()", "{'order': 1, 'amount': 4711}")),
     ]
-    plain = cli("cancel -a foo -q order=4711 --arguments --dry-run")
-    assert plain.out.startswith("0 tasks")
-    assert "Left out: 1 task" in plain.err
-    deep = cli("cancel -a foo -q order=4711 --deep --dry-run")
+    deep = cli(f"cancel -a foo -q order=4711 {option} --dry-run")
     assert deep.out.startswith("1 task")
     assert "d  ship  {'order': 4711, 'jwt': '********'}\n" in deep.err
     assert "needs -q" in cli("cancel -a foo --deep", code=2).err
@@ -118,8 +132,8 @@ def test_a_retry_lists_its_tasks_and_a_search_names_those_that_are_cut(cli, bran
             TaskEventKind.RECEIVED, uuid, "w1@branch1", WALL_S - 1, "shop.add", args=args
         )
         branch.send_task_events("foo", event)
-    assert "Left out: 1 task" in cli("retry -q 4711 --arguments --dry-run").err
-    assert "a  shop.add  ([[[4711]]],)\n" in cli("retry -q 4711 --deep --dry-run").err
+    for option in ("--arguments", "--deep"):
+        assert "a  shop.add  ([[[4711]]],)\n" in cli(f"retry -q 4711 {option} --dry-run").err
     assert "The arguments of 1 task are cut" in cli("get tasks -q 4711").err
     listed = branch.closed.get("/cluster/tasks/retry/", headers=VIEWER)
     assert len(listed.json) == 2

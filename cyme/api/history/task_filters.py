@@ -37,9 +37,8 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
 
     ``since`` and ``until`` apply to the task's latest event. With ``arguments``, an operator's
     ``q`` also searches the recorded arguments and results. That is the default for reading tasks.
-    A retry or a cancel must ask for it. The same goes for ``deep``, with which ``q`` reads nested
-    and long arguments, and ``order=4711`` matches by key. ``hide`` leaves the tasks of some names
-    out of a list.
+    A retry or a cancel must ask for it. ``deep`` is another name for ``arguments``. ``hide`` leaves
+    the tasks of some names out of a list.
     """
 
     app: Texts | None = None
@@ -93,24 +92,27 @@ def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
         raise InvalidRequest.of("state", f"{word} only filters lists; name the tasks by their ids")
     if selection.hidden and not is_list:
         raise InvalidRequest.of("hide", "only filters lists; choose the tasks by their name")
-    return with_arguments(selection, req, service)
+    return with_arguments(selection, req, service, is_list=is_list)
 
 
-def with_arguments(selection: TaskFilter, req: ApiRequest, service: Service) -> TaskFilter:
+def with_arguments(
+    selection: TaskFilter, req: ApiRequest, service: Service, *, is_list: bool = True
+) -> TaskFilter:
     """Return a filter that also searches the arguments, if the request may and wants to."""
-    is_list = req.method in {"GET", "HEAD"}
-    is_deep = req.given.get("deep")
+    if not selection.text:
+        return selection
+    selection = replace(selection, is_wide=is_list)
     is_asked = req.given.get("arguments")
     if is_asked is None:
-        is_asked = is_list or is_deep
-    if not (selection.text and is_asked):
+        is_asked = is_list or req.given.get("deep")
+    if not is_asked:
         return selection
     search = argument_search(req, service)
     if search.note is not None:
         req.resp.set_header(ARGUMENTS_HEADER, search.note)
-    is_useful = search.may_search and service.task_reports.keeps_arguments()
-    is_deep = is_list if is_deep is None else is_deep
-    return replace(selection, in_arguments=is_useful, is_deep=is_deep, is_wide=is_list and is_deep)
+    # An action keeps its stricter matching, also where no arguments are recorded.
+    is_useful = not is_list or service.task_reports.keeps_arguments()
+    return replace(selection, in_arguments=search.may_search and is_useful, is_deep=True)
 
 
 def argument_search(req: ApiRequest, service: Service) -> ArgumentSearchReply:

@@ -7,8 +7,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from cyme.brokers.queues.readers import sent_at
+from cyme.brokers.tasks.kept_arguments import BODY_BYTES_MAX
 from cyme.models.open_tasks import OpenTask
-from cyme.text.arguments import arguments_in
+from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
+from cyme.text.values import CUT, cut
 
 #: A pass reads this many messages, and then lets other greenlets run.
 PAGE: Final = 100
@@ -36,9 +38,43 @@ def task_in(
         tuple(each for each in groups if isinstance(each, str)),
         sent_at=sent_at(headers),
         is_retry=bool(fields.get("retries")),
-        unmasked=arguments_in(headers),
+        unmasked=_arguments(headers, body),
         shadow=str(fields.get("shadow") or ""),
     )
+
+
+def _arguments(headers: Mapping[str, Any], body: str | bytes) -> Unmasked:
+    """Return the texts of the headers, or else of the body. A gap stands for what neither has.
+
+    Senders in other languages and Celery's first protocol write no texts. An empty one is a
+    sender's way to hide the arguments.
+    """
+    described = arguments_in(headers)
+    has_args = headers.get("argsrepr") is not None
+    has_kwargs = headers.get("kwargsrepr") is not None
+    if has_args and has_kwargs:
+        return described
+    args, kwargs = _arguments_in_body(body)
+    return Unmasked(
+        described.args if has_args else args, described.kwargs if has_kwargs else kwargs
+    )
+
+
+def _arguments_in_body(body: str | bytes) -> tuple[str, str]:
+    match json_or_none(body) if len(body) <= BODY_BYTES_MAX else None:
+        case [args, kwargs, *_]:
+            pass
+        case dict(fields):
+            args = fields.get("args")
+            kwargs = fields.get("kwargs")
+        case _:
+            return CUT, CUT
+    # PHP writes an empty mapping as a list, and Go an empty one as null.
+    positional = tuple(args) if isinstance(args, list) else args or ()
+    try:
+        return cut(repr(positional), VALUE_CHARS_MAX), cut(repr(kwargs or {}), VALUE_CHARS_MAX)
+    except RecursionError:
+        return CUT, CUT
 
 
 def _groups_of_chain(body: object) -> Iterator[object]:

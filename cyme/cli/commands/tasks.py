@@ -46,10 +46,10 @@ _FILTERS = together(
     ),
     option(
         "--arguments/--no-arguments",
-        "Whether -q searches arguments and results.  [default: only on a terminal, without --yes]",
+        "Whether -q searches arguments and results.  [default: ask on a terminal, else not]",
         default=None,
     ),
-    option("--deep", "Let -q read nested and long arguments too, and match KEY=VALUE by key."),
+    option("--deep", "The same as --arguments.", hidden=True),
     since("tasks", verb="Choose"),
     until("tasks", verb="Choose"),
     option("--dry-run", "Only count and list the tasks."),
@@ -76,20 +76,18 @@ def _chosen(
     session.check_app()
     if filters["deep"] and (not chosen.get("q") or filters["arguments"] is False):
         raise BadUsage("--deep searches arguments, so it needs -q and excludes --no-arguments.")
-    if filters["deep"]:
-        chosen["deep"] = True
     if chosen.get("q") and (filters["deep"] or _searches_arguments(session, filters["arguments"])):
-        chosen["arguments"] = True
+        chosen |= {"arguments": True, "deep": True}  # a branch of 0.7 reads less without deep
         note_unsearched_arguments(session)
     return present({"app": session.app, **chosen})
 
 
 def _searches_arguments(session: Session, given: bool | None) -> bool:
-    """A script of an earlier release must not act on more tasks while nobody sees their count."""
+    """Arguments let a search take more tasks, so it reads them only on request."""
     if given is not None:
         return given
     if environment.may_ask() and not session.given.yes:
-        return True
+        return session.answer("Search arguments and results too? [Y/n]") in {"", "y", "yes"}
     session.warn("In a script and with --yes, -q searches arguments only if you add --arguments.")
     return False
 
@@ -224,8 +222,8 @@ exits with 8 if it cannot reach or end a task, and explains why.""",
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
     cyme cancel -a shop --name shop.tasks.remind --dry-run
-    cyme cancel -q 4711                         the unfinished tasks of one order
-    cyme cancel -q order=4711 --deep            only those with that number under that key
+    cyme cancel -q 4711 --arguments             the unfinished tasks of one order
+    cyme cancel -q order=4711 --arguments       only those with that number under that key
     """,
 )
 @_TASKS

@@ -30,7 +30,7 @@ from cyme.features.cancelling.tally import caveats, tally
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
-from cyme.features.tasks.reach import LISTED_MAX, note_on_deeper
+from cyme.features.tasks.reach import LISTED_MAX, note_on_unsearched
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.features.workers.use_cases import Workers
@@ -424,12 +424,8 @@ class CancelRun(UseCases):
             self._reports.append(
                 shortfall(f"Not cancelled: {counted(ambiguous, 'waiting task')}. {why}", ambiguous)
             )
-        if search.deeper:
-            self._reports.append(remark(note_on_deeper(len(search.deeper))))
-        if cut := len(search.cut):
-            tasks = counted(cut, "other task")
-            why = f"The arguments of {tasks} are cut, and the search has not read the rest."
-            self._reports.append(shortfall(why))
+        if unsearched := len(search.unsearched):
+            self._reports.append(shortfall(note_on_unsearched(unsearched), unsearched))
         if self._request.lasting_id is None:
             self._reports += self._waiting.take_unreadable()
 

@@ -85,6 +85,7 @@ class CancelSearch:
         matches: The tasks that were seen in a queue or at a worker.
         undated: Tasks that match the other filters, but whose time is unknown.
         ambiguous: Tasks that match, and that a confined cancel leaves alone.
+        unsearched: Tasks that may have the text in arguments that are cut or unknown.
         still_waiting: Tasks that were cancelled earlier, and that no worker has discarded yet.
     """
 
@@ -109,18 +110,16 @@ class CancelSearch:
         task_filter = self.request.wanted
         self._is_timed = task_filter.since is not None or task_filter.until is not None
         self._fits = matcher(replace(timeless(task_filter), apps=None, group=None), self.locate)
-        deep = replace(timeless(task_filter), apps=None, group=None, is_deep=True)
-        self._fits_deep = matcher(deep, self.locate)
         self._is_in_time = matcher(
             TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
         self.ambiguous: set[str] = set()
-        self.cut: set[str] = set()  # those whose arguments may have the text after their cut
-        self.deeper: set[str] = set()  # those that only a deep search would take
+        self.unsearched: set[str] = set()
         self.still_waiting: set[str] = set()
         self._seen: set[str] = set()
+        self._searched: set[str] = set()  # those whose whole arguments lack the text
         self._found_in: defaultdict[str, set[str]] = defaultdict(set)  # the apps, by id
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
@@ -205,10 +204,7 @@ class CancelSearch:
         if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
         if not self._fits(sighting):
-            if self.request.wanted.in_arguments and self._fits_deep(sighting):
-                self.deeper.add(task.uuid)
-            elif self._may_fit_uncut(sighting):
-                self.cut.add(task.uuid)
+            self._note_no_match(sighting)
             return False
         return self._passes_time_range(sighting) and self._passes_confinement(task, node)
 
@@ -217,11 +213,16 @@ class CancelSearch:
         apps = self._apps_of(task, node)
         return bool(wanted and apps) and apps.isdisjoint(wanted or ())
 
-    def _may_fit_uncut(self, sighting: TaskSighting) -> bool:
+    def _note_no_match(self, task: TaskSighting) -> None:
+        """Count a task that may have the text in a part of its arguments that was not read."""
         wanted = self.request.wanted
-        if not wanted.in_arguments or not has_gap(sighting.args, sighting.kwargs):
-            return False
-        return self._fits(replace(sighting, args=wanted.text))
+        if not wanted.in_arguments or task.uuid in self._searched:
+            return  # a worker lists no arguments, but Redis has shown its message before
+        if task.url or _is_whole(task.args, task.kwargs):
+            self._searched.add(task.uuid)
+            self.unsearched.discard(task.uuid)
+        elif self._fits(replace(task, args=wanted.text)):
+            self.unsearched.add(task.uuid)
 
     def _passes_confinement(self, task: OpenTask, node: str) -> bool:
         if not self.request.is_confined or task.uuid in self.by_events:
@@ -244,9 +245,10 @@ class CancelSearch:
         # Events add the URL, the release, a retry's exception, and the group on an old worker.
         base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
-        if self.request.wanted.in_arguments and not (base.args or base.kwargs):
+        if self.request.wanted.in_arguments and not _is_whole(base.args, base.kwargs):
             args, kwargs = self.shown_arguments(self._apps_of(task, node), task.unmasked)
-            base = replace(base, args=args, kwargs=kwargs)
+            if _is_whole(args, kwargs) or not (base.args or base.kwargs):
+                base = replace(base, args=args, kwargs=kwargs)
         shadow = task.shadow or base.shadow
         return replace(base, name=task.name, shadow=shadow, queue=queue, worker=node, state=state)
 
@@ -254,6 +256,10 @@ class CancelSearch:
         apps = frozenset(self.plan.apps_of(task.queue, task.name))
         own = self.locate(node).app if node in self.plan.instances else None
         return apps if own is None else frozenset({own})
+
+
+def _is_whole(args: str | None, kwargs: str | None) -> bool:
+    return bool(args or kwargs) and not has_gap(args, kwargs)
 
 
 def timeless(task_filter: TaskFilter) -> TaskFilter:

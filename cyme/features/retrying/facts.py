@@ -11,7 +11,7 @@ from cyme.brokers.task_interfaces import FailedTask
 from cyme.controller.use_cases import Context, UseCases
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying import rules
-from cyme.features.tasks.reach import ChosenTask, note_on_deeper, taken
+from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
 from cyme.features.workers.use_cases import Workers
@@ -70,15 +70,8 @@ class RetryFacts(UseCases):
             tasks={uuid: task for uuid, task in tasks.items() if uuid not in expected},
             expected=expected,
             cancelled=len(cancelled),
-            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX))
-            or self._note_on_deeper(replace(task_filter, states=states), failed),
+            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX)),
         )
-
-    def _note_on_deeper(self, wanted: TaskFilter, failed: Sequence[TaskSighting]) -> str:
-        if wanted.is_deep or not (wanted.in_arguments and wanted.states):
-            return ""
-        deep = {each.uuid for each in self._task_reports.matching(replace(wanted, is_deep=True))}
-        return note_on_deeper(len(deep - {each.uuid for each in failed}))
 
     def described(self, uuids: Sequence[str]) -> tuple[ChosenTask, ...]:
         """Return tasks with their names and arguments, as far as events have reported them."""

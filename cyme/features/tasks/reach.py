@@ -49,6 +49,11 @@ def note_on_gaps(tasks: Sequence[TaskSighting]) -> str | None:
     )
 
 
+def note_on_unsearched(count: int) -> str:
+    tasks = counted(count, "other task")
+    return f"The arguments of {tasks} are cut or unknown, so the search may have missed a match."
+
+
 def note_on_waiting(wanted: TaskFilter, queues: Iterable[QueueVitals]) -> str | None:
     filled = {
         each.name
@@ -60,13 +65,3 @@ def note_on_waiting(wanted: TaskFilter, queues: Iterable[QueueVitals]) -> str | 
         return None
     names = first_few(sorted(filled), most=3)
     return f"A list does not search the tasks that wait in queues: {names}."
-
-
-def note_on_deeper(count: int) -> str:
-    """Return a sentence about the tasks that only a deep search finds; empty for none."""
-    if not count:
-        return ""
-    return (
-        f"Left out: {counted(count, 'task')} with the text under that key, or in nested or long "
-        "arguments. Add --deep, or deep=true, to take such tasks too."
-    )

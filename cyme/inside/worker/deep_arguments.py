@@ -1,5 +1,7 @@
 """Adds the arguments in their full depth to ``task-received``, where Celery's text has gaps.
 
+The messages of senders in other languages have no such text at all.
+
 Every reader of the broker's events gets them. So a worker does this only while a branch asks for
 it, which a branch does only if the app shows arguments. Celery's own fields stay as they are.
 """
@@ -42,7 +44,10 @@ def _report_until(moment: float) -> dict[str, float]:
 def _add_arguments(request: Any, fields: dict[str, Any]) -> None:
     for name in ("args", "kwargs"):
         header = fields.get(name)
-        if isinstance(header, str) and "..." in header and _is_wanted(request):
+        if request.request_dict.get(f"{name}repr") is None:
+            if _is_wanted(request) and (whole := _whole(getattr(request, name), "(")):
+                fields[f"cyme_{name}"] = whole
+        elif isinstance(header, str) and "..." in header and _is_wanted(request):
             value = getattr(request, name)
             usual = saferepr(value, getattr(request.app.amqp, f"{name}repr_maxsize"))
             if is_same_text(header, usual) and (whole := _whole(value, header)):

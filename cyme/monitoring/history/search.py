@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 import sqlite3
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -23,9 +24,11 @@ from cyme.monitoring.history import schema, words
 from cyme.monitoring.history.columns import COLUMNS, DETAILS, packed_id, selected, sighting
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
+    UUID_BEGINNING,
     TaskCount,
     TaskFilter,
     bounds_of,
+    id_beginning,
     is_in_texts,
     is_number_in_arguments,
     is_on_worker,
@@ -81,6 +84,12 @@ _PUBLIC_FITS: Final = f"""position IN (
     SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
     UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
 )"""
+
+#: A UUID is stored as bytes, and any other id as text. Each has its range in the index of ids.
+_ID_FITS: Final = """(
+    uuid = :uuid OR uuid BETWEEN :first_uuid AND :last_uuid OR uuid BETWEEN :first_id AND :last_id
+)"""
+_UUID_DIGITS: Final = 32
 
 #: A shadow name may differ for each task, so it is no label.
 _SHADOW_FITS: Final = f"""position IN (
@@ -228,9 +237,9 @@ def _escaped(text: str) -> str:
 def _texts_fit(wanted: TaskFilter) -> str:
     """Return the condition for the rows whose texts match a search of arguments."""
     text = wanted.text or ""
-    if not is_simple_text(text) or (wanted.is_deep and key_and_value(text)):
+    if not is_simple_text(text) or key_and_value(text):
         return f"(({_MAY_FIT}) AND {_IS_IN_TEXTS})"
-    surely = _HAS.format(words.WHOLE_TEXT if wanted.is_deep else _ERROR, "sure")
+    surely = _HAS.format(words.WHOLE_TEXT, "sure")
     has = _HAS.format(words.WHOLE_TEXT, "glob")
     return f"(({_MAY_FIT}) AND {has} AND ({surely} OR {_IS_IN_TEXTS}))"
 
@@ -238,7 +247,7 @@ def _texts_fit(wanted: TaskFilter) -> str:
 def _values_of(wanted: TaskFilter) -> dict[str, object]:
     """Return the values that the conditions name, apart from labels and times."""
     text = wanted.text or ""
-    entry = key_and_value(text) if wanted.is_deep and wanted.in_arguments else None
+    entry = key_and_value(text) if wanted.in_arguments else None
     escaped = "%".join(map(_escaped, entry or [text]))
     # LIKE knows the cases of ASCII letters only, so any other letter becomes a wildcard.
     loose = "".join(each if each.isascii() else "_" for each in escaped)
@@ -255,7 +264,23 @@ def _values_of(wanted: TaskFilter) -> dict[str, object]:
         "uuid": packed_id(text),
         "root": packed_id(wanted.root or ""),
         "group": packed_id(wanted.group or ""),
+        **_ranges_of_ids(wanted),
     }
+
+
+def _ranges_of_ids(wanted: TaskFilter) -> dict[str, bytes | str | None]:
+    """Return the bounds of the ids that begin with the text of a filter; None matches no id."""
+    beginning = id_beginning(wanted)
+    bounds: dict[str, bytes | str | None]
+    bounds = dict.fromkeys(("first_uuid", "last_uuid", "first_id", "last_id"))
+    digits = beginning.replace("-", "")
+    if UUID_BEGINNING.fullmatch(beginning) and len(digits) <= _UUID_DIGITS:
+        bounds["first_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "0"))
+        bounds["last_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "f"))
+    if beginning and wanted.is_wide:
+        bounds["first_id"] = beginning
+        bounds["last_id"] = beginning + chr(sys.maxunicode)
+    return bounds
 
 
 class _Search:
@@ -294,7 +319,7 @@ class _Search:
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR uuid = :uuid OR shadow {_LIKE} OR {self._texts_fit}"
+        fits = f"{self._labels_fit} OR {_ID_FITS} OR shadow {_LIKE} OR {self._texts_fit}"
         if self._wanted.is_wide and self._wanted.in_arguments:
             fits += f" OR {_PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
@@ -303,7 +328,7 @@ class _Search:
         """Return the newest tasks that match by their labels or their ids."""
         fits = self._chosen
         if self._wanted.text:
-            fits += f" AND ({self._labels_fit} OR uuid = :uuid)"
+            fits += f" AND ({self._labels_fit} OR {_ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(
@@ -429,8 +454,13 @@ class _Search:
         """
         fits = self._labels_fit if self._wanted.text else "true"
         if self._wanted.text:
-            of_id = f"SELECT position, 'position', position {_FROM} WHERE uuid = :uuid"
-            yield from self._db.execute(of_id, self._values)
+            # The + keeps SQLite from scanning the positions instead of the ids.
+            yield from self._db.execute(
+                f"SELECT position, 'position', position {_FROM} WHERE {_ID_FITS}"
+                f" AND {self._has_labels} AND +position < :until"
+                " ORDER BY +position DESC LIMIT :limit",
+                {**self._values, "until": until, "limit": self._limit},
+            )
         yield from self._db.execute(
             "SELECT latest, 'labels', id FROM (SELECT id, (SELECT position FROM tasks WHERE"
             " tasks.labels = labels.id AND position < :until ORDER BY position DESC LIMIT 1)"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
@@ -32,6 +33,8 @@ CURED: Final = "CURED"
 #: A search of arguments finds a task by a part of its id only from this length on.
 ID_PART_CHARS_MIN: Final = 8
 
+#: At least the first group of a UUID.
+UUID_BEGINNING: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{0,12}){0,4}", re.IGNORECASE)
 
 _BY_WORD: Final = {
     **{state.lower(): state for state in STATES.values()},
@@ -45,7 +48,7 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
     Attributes:
         apps: The task's app must be one of these. A task with an unknown app does not match.
         text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
-            or the exception, ignoring case. For a task that ended long ago, an id must be complete.
+            or the exception, ignoring case. For a task that ended long ago, see ``id_beginning``.
         in_arguments: Whether ``text`` may also be in the arguments and the result. ``is_in_texts``
             defines a match in these, the URL and the exception.
         limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
@@ -57,7 +60,8 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
         cursor: The position of the last task of the previous page, from ``position_of``.
         due_after: Its ETA is later than this time.
         fields: Further fields, each with its allowed values. Only lists use them.
-        is_deep: Whether ``text`` is a deep search, and ``is_wide`` a wide one (``matching``).
+        is_deep: Only a branch of 0.7 reads it, and searches less of the arguments without it.
+        is_wide: Whether ``text`` is that of a list, which finds more than an action takes.
         has_gap: Whether a part of its arguments must be missing.
         hidden: Its name must be none of these. Only lists use them.
     """
@@ -218,11 +222,26 @@ def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
     )
 
 
+def id_beginning(wanted: TaskFilter) -> str:
+    """Return the text of a filter if it may be a short id, as the page prints them; else empty."""
+    text = (wanted.text or "").removesuffix("\N{HORIZONTAL ELLIPSIS}")
+    if len(text) < ID_PART_CHARS_MIN:
+        return ""
+    # An action must not take the task ``order-4711`` for ``order-471``.
+    is_allowed = wanted.is_wide or (wanted.in_arguments and UUID_BEGINNING.fullmatch(text))
+    return text if is_allowed else ""
+
+
 def _is_in_id(wanted: TaskFilter, uuid: str) -> bool:
     text = (wanted.text or "").lower()
-    if len(text) >= min(ID_PART_CHARS_MIN, len(uuid)):
-        return uuid.lower().startswith(text) or has_part(text, uuid)
-    return (wanted.is_wide or not wanted.in_arguments) and has_part(text, uuid)
+    is_long = len(text) >= min(ID_PART_CHARS_MIN, len(uuid))
+    if beginning := id_beginning(wanted).lower():
+        is_of_uuid = UUID_BEGINNING.fullmatch(uuid) is not None
+        if uuid.lower().startswith(beginning) and (wanted.is_wide or is_of_uuid):
+            return True
+    if wanted.in_arguments and not wanted.is_wide:
+        return is_long and has_text(text, uuid)
+    return (is_long and uuid.lower().startswith(text)) or has_part(text, uuid)
 
 
 def is_on_worker(text: str, worker: str | None, release: str | None) -> bool:
@@ -242,9 +261,7 @@ def is_in_texts(
     has = has_part if wanted.is_wide or not wanted.in_arguments else has_text
     if any(has(text, each) for each in (exception, url) if each):
         return True
-    return wanted.in_arguments and has_value(
-        text, args or "", kwargs or "", result or "", is_deep=wanted.is_deep
-    )
+    return wanted.in_arguments and has_value(text, args or "", kwargs or "", result or "")
 
 
 def is_number_in_arguments(wanted: TaskFilter) -> bool:

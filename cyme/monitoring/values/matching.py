@@ -1,15 +1,8 @@
 """Whether the texts of a task have the text of a search.
 
-===========  ======================================================================================
-search       what it reads
-===========  ======================================================================================
-plain        The arguments as far as Cyme 0.6 has kept them. A retry or a cancel searches like this
-             by default, so that a script takes no more tasks after an upgrade.
-deep         All that is kept. ``order=4711`` also matches by key.
-wide         Also any part of an error or a URL. Only lists search like this.
-===========  ======================================================================================
-
-In none of them are the digits inside a UUID or a decimal a number.
+A search of arguments reads all that is kept of them, and ``order=4711`` also matches by key. A list
+finds any part of an error or a URL (``has_part``), and an action only whole numbers and addresses
+(``has_text``). For neither are the digits inside a UUID or a decimal a number.
 """
 
 from __future__ import annotations
@@ -19,15 +12,6 @@ from functools import lru_cache
 from typing import Final
 
 from cyme.text import values
-from cyme.text.arguments import MASKED_KEYS, ArgumentMask, Unmasked
-
-#: What a plain search reads: Celery's levels, and the characters of the arguments and the result.
-PLAIN_LEVELS: Final = 3
-PLAIN_ARGUMENTS_CHARS: Final = 500
-PLAIN_RESULT_CHARS: Final = 2_000
-
-#: It does not read the numbers under keys such as ``max_tokens`` either.
-_PLURALS: Final = ArgumentMask(tuple(f"{each}s" for each in MASKED_KEYS))
 
 _ADDRESS: Final = re.compile(r"[\w.+'-]+@[\w-]+(?:\.[\w-]+)+")
 _BY_KEY: Final = re.compile(r"""([\w.-]+) ?= ?['"]?(.+?)['"]?""")
@@ -53,11 +37,11 @@ def has_text(text: str, whole: str) -> bool:
     return _pattern(text).search(_searched(text, whole)) is not None
 
 
-def has_value(text: str, args: str, kwargs: str, result: str, *, is_deep: bool) -> bool:
+def has_value(text: str, args: str, kwargs: str, result: str) -> bool:
     """Return whether the arguments or the result of a task have a text."""
     if has_text(text, f"{args}\n{kwargs}\n{result}"):
-        return is_deep or has_text(text, _plain(args, kwargs, result))
-    entry = key_and_value(text) if is_deep else None
+        return True
+    entry = key_and_value(text)
     return entry is not None and any(_has_entry(*entry, each) for each in (args, kwargs, result))
 
 
@@ -94,23 +78,6 @@ def _has_entry(key: str, value: str, whole: str) -> bool:
         return False
     under_key = values.values_under(key, whole)
     return any(folded(each).replace("\\'", "'") == value for each in under_key)
-
-
-def _plain(args: str, kwargs: str, result: str) -> str:
-    texts = Unmasked(
-        args=_first(PLAIN_ARGUMENTS_CHARS, values.down_to(PLAIN_LEVELS, args)),
-        kwargs=_first(PLAIN_ARGUMENTS_CHARS, values.down_to(PLAIN_LEVELS, kwargs)),
-        result=_first(PLAIN_RESULT_CHARS, result),
-    )
-    plain = _PLURALS.opened(texts)
-    return f"{plain.args}\n{plain.kwargs}\n{plain.result}"
-
-
-def _first(chars_max: int, text: str) -> str:
-    """Return the whole words among the first characters of a text."""
-    if len(text) < chars_max:
-        return text
-    return text[: 1 + max(text.rfind(each, 0, chars_max) for each in " '\",")]
 
 
 @lru_cache(maxsize=16)

@@ -258,6 +258,24 @@ def test_a_message_without_an_id_is_no_task(body):
     assert task_in({}, {}, body, "orders") is None
 
 
+@pytest.mark.parametrize(
+    ("headers", "body", "texts"),
+    [
+        ({}, [[4711], {"to": "J\xf6rg"}, {}], ("(4711,)", "{'to': 'J\xf6rg'}")),
+        ({}, [[4711], [], None], ("(4711,)", "{}")),
+        ({}, {"args": [[[[4711]]]], "kwargs": None}, ("([[[4711]]],)", "{}")),
+        ({"argsrepr": "(***)"}, [[4711], {"n": 1}, {}], ("(***)", "{'n': 1}")),
+        ({"argsrepr": "", "kwargsrepr": ""}, [[4711], {"n": 1}, {}], ("", "")),
+        ({}, "no arguments", ("...", "...")),
+        ({}, [["x" * 2**20], {}, {}], ("...", "...")),
+    ],
+    ids=["node", "php", "first protocol", "hidden", "emptied", "unknown", "large"],
+)
+def test_the_body_has_the_arguments_that_the_headers_lack(headers, body, texts):
+    task = task_in({"task": "mail", "id": "u1", **headers}, {}, json.dumps(body).encode(), "orders")
+    assert (task.unmasked.args, task.unmasked.kwargs) == texts
+
+
 def test_only_a_text_names_a_group():
     body = json.dumps([[], {}, {"chain": [{"options": {"group_id": it}} for it in ("g1", 7)]}])
     assert task_in({"task": "mail", "id": "u1"}, {}, body.encode(), "orders").groups == ("g1",)

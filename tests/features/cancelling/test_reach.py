@@ -239,8 +239,17 @@ def test_a_task_of_another_app_in_a_shared_queue_stays(scene):
 
 
 def test_a_search_in_whole_arguments_leaves_no_doubt(scene):
+    scene.admin.apps.put("shop", {"show_arguments": True})
     scene.browser.tasks = [task("a", unmasked=Unmasked("(1,)"))]
+    scene.holds(task("a"))
     assert scene.cancel(text="order 17", in_arguments=True).warnings == ()
+
+
+def test_a_reserved_task_whose_arguments_nobody_has_shown_leaves_a_doubt(scene):
+    scene.admin.apps.put("shop", {"show_arguments": True})
+    scene.holds(task("a"))
+    done = scene.cancel(text="order 17", in_arguments=True)
+    assert (done.count, done.out_of_reach, done.is_complete) == (0, 1, False)
 
 
 def test_tasks_that_wait_for_a_limit_are_cancelled_by_their_queue(scene):

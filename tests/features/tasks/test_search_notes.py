@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.tasks.reach import note_on_deeper, note_on_gaps, note_on_waiting
+from cyme.features.tasks.reach import note_on_gaps, note_on_waiting
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from tests.features.shop import row
@@ -13,11 +13,6 @@ QUEUES = [row("mail", 1), row("empty"), row("stray", 1, app=""), row("posts", 1,
 def test_only_tasks_with_gaps_get_a_note():
     assert note_on_gaps([]) is None
     assert note_on_gaps([TaskSighting(uuid="a", name="pay")]).endswith("only in part: pay.")
-
-
-def test_only_tasks_that_were_left_out_get_a_note():
-    assert note_on_deeper(0) == ""
-    assert note_on_deeper(2).startswith("Left out: 2 tasks")
 
 
 @pytest.mark.parametrize(

@@ -36,8 +36,7 @@ FILTERS = [
     {},
     {"states": ("FAILURE",), "until": NOW + 200},
     {"in_arguments": False},
-    {"is_deep": True},
-    {"is_deep": True, "is_wide": True},
+    {"is_wide": True},
 ]
 
 
@@ -112,6 +111,35 @@ def test_a_number_is_not_found_in_a_longer_one_or_by_chance(tmp_path):
     assert found(history, "42") == [own]
     matches = matcher(TaskFilter(text="42", in_arguments=True), lambda _: NOWHERE)
     assert list(filter(matches, [own, *others])) == [own]
+
+
+@pytest.mark.parametrize("newest", [400, 2])
+@pytest.mark.parametrize(
+    ("text", "more", "numbers"),
+    [
+        ("5D0E8B3A", {}, [2, 1]),
+        ("5d0e8b3a\N{HORIZONTAL ELLIPSIS}", {"is_wide": True}, [2, 1]),
+        ("5d0e8b3a-62c", {}, [1]),
+        ("5d0e8b3a", {"in_arguments": False}, []),
+        ("5d0e8b3a", {"in_arguments": False, "is_wide": True}, [2, 1]),
+        ("5d0e8b3", {"is_wide": True}, []),
+        ("order-47", {"is_wide": True}, [3]),
+        ("order-47", {}, []),
+    ],
+)
+def test_a_short_id_finds_its_tasks(tmp_path, monkeypatch, newest, text, more, numbers):
+    monkeypatch.setattr(search, "NEWEST_READ", newest)
+    ids = {
+        1: "5d0e8b3a-62cf-4711-a0b8-3f9c2e7d5a60",
+        2: "5d0e8b3a-ffff-4711-a0b8-3f9c2e7d5a60",
+        3: "order-4711",
+        4: "5d0e8b3b-0000-4711-a0b8-3f9c2e7d5a60",
+    }
+    history = writer(tmp_path)
+    history.write([*(task(n, uuid=ids[n]) for n in ids), *map(task, range(5, 12))], NOW)
+    wanted = replace(TaskFilter(text=text, in_arguments=True), **more)
+    listed = search.search(history.path, wanted, 10, 30.0)
+    assert [each.uuid for each in listed] == [ids[each] for each in numbers]
 
 
 def test_the_tasks_whose_arguments_have_gaps_are_found_by_an_index(tmp_path):

@@ -1,21 +1,20 @@
-"""What a list finds, and what a cancel or a retry takes with and without ``deep``."""
+"""What a list finds, and what a cancel or a retry takes."""
 
 import pytest
 
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting
 
-PLAIN, DEEP, LIST = "plain", "deep", "list"
-ALL = {PLAIN, DEEP, LIST}
+ACTION, LIST = "action", "list"
+ALL = {ACTION, LIST}
 UUID = "5d0e8b3a-62cf-4711-a0b8-3f9c2e7d5a60"
 
 
 def finders(text, **fields):
     task = TaskSighting(**{"uuid": "id"} | fields)
     filters = {
-        PLAIN: TaskFilter(text=text, in_arguments=True),
-        DEEP: TaskFilter(text=text, in_arguments=True, is_deep=True),
-        LIST: TaskFilter(text=text, in_arguments=True, is_deep=True, is_wide=True),
+        ACTION: TaskFilter(text=text, in_arguments=True),
+        LIST: TaskFilter(text=text, in_arguments=True, is_wide=True),
     }
     return {name for name, each in filters.items() if matcher(each, lambda _: NOWHERE)(task)}
 
@@ -37,17 +36,22 @@ def test_digits_inside_a_uuid_or_a_decimal_are_not_that_number(field, value):
         ("4711.5", {"args": "(4711.5,)"}, ALL),
         ("62cf-4711", {"args": repr((UUID,))}, ALL),
         ("4711", {"args": "({'a': {'b': Decimal(4711)}},)"}, ALL),
-        ("4711", {"args": "({'a': {'b': {'order': 4711}}},)"}, {DEEP, LIST}),
-        ("4711", {"args": repr(("word " * 100, 4711))}, {DEEP, LIST}),
-        ("512", {"kwargs": "{'max_tokens': 512}"}, {DEEP, LIST}),
-        ("order=4711", {"kwargs": "{'order': 4711}"}, {DEEP, LIST}),
-        ("user=O'Neil", {"result": "{'user': 'o\\'neil'}"}, {DEEP, LIST}),
+        ("4711", {"args": "({'a': {'b': {'order': 4711}}},)"}, ALL),
+        ("4711", {"args": repr(("word " * 100, 4711))}, ALL),
+        ("512", {"kwargs": "{'max_tokens': 512}"}, ALL),
+        ("order=4711", {"kwargs": "{'order': 4711}"}, ALL),
+        ("user=O'Neil", {"result": "{'user': 'o\\'neil'}"}, ALL),
         ("order=4711", {"kwargs": "{'order': 1, 'amount': 4711}"}, set()),
         ("order=4711", {"args": "('/pay?order=4711',)"}, ALL),
         ("HTTP 5", {"exception": "OSError('HTTP 503')"}, {LIST}),
         ("42", {"worker": "w42@host"}, {LIST}),
         ("ann@example.com", {"args": "('joann@example.com',)"}, set()),
         ("12345678", {"uuid": "12345678" + UUID[8:]}, ALL),
+        ("5d0e8b3a\N{HORIZONTAL ELLIPSIS}", {"uuid": UUID}, ALL),
+        ("order-47\N{HORIZONTAL ELLIPSIS}", {"uuid": "order-4711"}, {LIST}),
+        ("order-471", {"uuid": "order-4711"}, {LIST}),
+        ("order-4711", {"uuid": "order-4711"}, ALL),
+        ("20270108", {"uuid": "202701089"}, {LIST}),
     ],
 )
 def test_an_action_takes_no_more_than_it_is_asked_to(text, fields, expected):

@@ -1,15 +1,8 @@
 import pytest
-from celery.utils.saferepr import saferepr
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.text.values import changed, down_to, groups_in, read, values_under
-
-VALUES = st.recursive(
-    st.integers() | st.text("ab ,:'\"{]"),
-    lambda inner: st.lists(inner, min_size=1) | st.dictionaries(st.text("ab"), inner, min_size=1),
-    max_leaves=12,
-)
+from cyme.text.values import changed, groups_in, read, values_under
 
 
 @given(st.text("ab ,:=&'\"\\(){}[]<>."))
@@ -18,11 +11,6 @@ def test_any_text_is_read_into_nodes_that_follow_each_other(text):
         places = [place for each in parts for place in (each.start, each.end)]
         assert places == sorted(places)
         assert all(0 <= place <= len(text) for place in places)
-
-
-@given(VALUES)
-def test_the_first_levels_of_a_value_are_those_that_celery_writes(value):
-    assert down_to(3, saferepr(value, maxlevels=None)) == saferepr(value, maxlevels=3)
 
 
 @pytest.mark.parametrize(

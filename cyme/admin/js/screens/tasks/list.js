@@ -436,17 +436,13 @@ class TaskList {
   }
 
   async #retry() {
-    await retryMany(
-      this.context,
-      { ...this.filters, arguments: true, deep: true, ...this.#times() },
-      this.period.words,
-    );
+    await retryMany(this.context, { ...this.filters, arguments: true, ...this.#times() }, this.period.words);
     this.#lookAnew();
   }
 
   async #cancel() {
     const { failure: _, ...filters } = this.filters;
-    if (await cancelMany(this.context, { ...filters, arguments: true, deep: true, ...this.#times() })) this.#lookAnew();
+    if (await cancelMany(this.context, { ...filters, arguments: true, ...this.#times() })) this.#lookAnew();
   }
 
   async #send(how) {
