@@ -44,6 +44,7 @@ REPLIES = {
     "tasks": (
         "SeenTaskReply", "ProgressReply", "TaskDetailsReply", "WholeArgumentsReply",
         "MatchCountReply", "ArgumentSearchReply", "FailuresReply", "CancelledReply",
+        "WaitingMatchesReply",
         "WorkerTasksReply", "StackReply", "WorkflowReply", "WorkflowListReply", "ContinuedReply",
         "CorrectionReply",
     ),

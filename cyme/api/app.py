@@ -30,6 +30,7 @@ from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
 from cyme.api.history.missing_periods import MissingPeriodsResource
 from cyme.api.history.outcomes import OutcomesResource
+from cyme.api.history.waiting_tasks import WaitingTasksResource
 from cyme.api.hosting.address import AddressResource
 from cyme.api.hosting.adoptions import AdoptionsResource
 from cyme.api.hosting.backups import BackupsResource
@@ -131,6 +132,7 @@ _RESOURCES = (
     TasksResource,
     OutcomesResource,
     TaskActionsResource,
+    WaitingTasksResource,
     WorkflowsResource,
     BranchesResource,
     PlacementResource,

@@ -214,8 +214,14 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
     run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
     ``selection`` names the tasks that the dry run of a search has counted. ``tasks`` are the
     first 50 that it takes.
+
+    Only a cancel by id has an ``outcome``. The task will not run after ``waiting``, ``discarded``,
+    ``terminated`` and ``already-cancelled``. It had started with ``running`` and ``ended``, and may
+    still run with ``uncertain``. With ``not-found`` and ``not-searched``, the id is only
+    remembered. With ``group``, the counts have the outcome.
     """
 
+    outcome: str | None
     count: int
     terminated: int
     running: int

@@ -55,6 +55,8 @@ class Session:
         self.given = given
         #: The branches that some answer has lacked.
         self.missing_branches: set[str] = set()
+        #: How many answers have lacked a part.
+        self.lacks = 0
 
     # --- connection -------------------------------------------------------------------------------
 
@@ -98,7 +100,12 @@ class Session:
             transport=self._connections, timeout_s=self.timeout_s, on_partial=self._note_missing
         )
 
+    def warn_of_lack(self, warning: str) -> None:
+        self.lacks += 1
+        self.warn(warning)
+
     def _note_missing(self, branches: list[str]) -> None:
+        self.lacks += 1
         for branch in sorted(set(branches) - self.missing_branches):
             self.missing_branches.add(branch)
             self.warn(f"The branch {branch} did not answer in time, so its part may be missing.")

@@ -25,6 +25,9 @@ logger = logging.getLogger(__name__)
 
 DEFAULT_REQUEST_TIMEOUT_S = 30.0
 RETRIES = 2
+
+#: A page that lacks a slow branch is asked for again this many times.
+PAGE_REPEATS = 3
 #: A branch gives up on an application that has not loaded after this many seconds.
 LOAD_TIMEOUT_S = 600.0
 #: The pause between two requests that wait for a load, in seconds. The branch waits for it too.
@@ -61,7 +64,7 @@ class Calls:
         retry_after_s_max: float = math.inf,
         load_timeout_s: float = 0.0,
         on_loading: Callable[[], None] = lambda: None,
-        on_partial: Callable[[list[str]], None] = lambda _branches: None,
+        on_partial: Callable[[list[str]], None] | None = None,
     ) -> None:
         self._on_partial = on_partial
         self.transport = transport
@@ -104,7 +107,34 @@ class Calls:
         request = Request(
             method, path, query_of(query or {}), fields, body, is_idempotent, is_quick
         )
-        return self._until_loaded(request, timeout_s or self.timeout_s)
+        return self._reported(self._until_loaded(request, timeout_s or self.timeout_s))
+
+    def page(self, path: str, query: Mapping[str, Any], slow: set[str] | None = None) -> Reply:
+        """Get a page of a list, and ask again while it lacks a branch that was too slow.
+
+        Args:
+            slow: The branches that earlier pages have lacked in spite of that. It is updated.
+        """
+        slow = set() if slow is None else slow
+        request = Request("GET", path, query_of(query), {}, is_idempotent=True, is_quick=True)
+        reply = self._until_loaded(request, self.timeout_s)
+        for _ in range(PAGE_REPEATS):
+            if slow.issuperset(_missing_in(reply)):
+                break
+            reply = self._until_loaded(request, self.timeout_s)
+        slow.update(_missing_in(reply))
+        return self._reported(reply)
+
+    def check_whole(self, slow: set[str]) -> None:
+        """Raise ``Unavailable`` if a list lacks branches, and no ``on_partial`` has learnt it."""
+        if slow and self._on_partial is None:
+            names = ", ".join(sorted(slow))
+            raise Unavailable(f"The list is not whole, because {names} did not answer in time.")
+
+    def _reported(self, reply: Reply) -> Reply:
+        if self._on_partial is not None and (missing := _missing_in(reply)):
+            self._on_partial(missing)
+        return reply
 
     def value(self, method: str, path: str, **options: Any) -> Any:
         """Make a request like ``ask``, and return the parsed JSON of the answer."""
@@ -202,10 +232,13 @@ class Calls:
         took_s = time.monotonic() - begun
         logger.debug("%s: %d from %s after %.3f s", request, reply.status, reply.url, took_s)
         if _OK_MIN <= reply.status < _OK_END:
-            if missing := reply.headers.get("cyme-missing-branches"):
-                self._on_partial(missing.split(", "))
             return reply
         raise error_of(reply.status, reply.headers, reply.body, request=str(request), url=reply.url)
+
+
+def _missing_in(reply: Reply) -> list[str]:
+    missing = reply.headers.get("cyme-missing-branches")
+    return missing.split(", ") if missing else []
 
 
 def value_of(reply: Reply) -> Any:

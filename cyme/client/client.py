@@ -89,7 +89,7 @@ class Client(Apps, TaskMethods, HistoryMethods):
         load_timeout_s: float = LOAD_TIMEOUT_S,
         on_loading: Callable[[], None] = lambda: None,
         retry_after_s_max: float = math.inf,
-        on_partial: Callable[[list[str]], None] = lambda _branches: None,
+        on_partial: Callable[[list[str]], None] | None = None,
     ) -> None:
         if transport is None:
             others = [urls] if isinstance(urls, str) else urls

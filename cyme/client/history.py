@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from cyme.client.calls import Calls
+from cyme.client.calls import Calls, value_of
 from cyme.client.replies.backups import BackupInfo
 from cyme.client.replies.cluster import AuditInfo, MissingPeriodInfo
 
@@ -49,9 +49,11 @@ class HistoryMethods:
         """
         query = {"kind": kind, "by": by, "q": q, "since": since, "until": until}
         entries: list[Any] = []
+        slow: set[str] = set()
         while True:
             query["limit"] = min(limit - len(entries), ENTRIES_IN_A_PAGE_MAX)
-            page = self._calls.value("GET", "/cluster/audit/", query=query)
+            page = value_of(self._calls.page("/cluster/audit/", query, slow))
+            self._calls.check_whole(slow)
             entries += page["entries"]
             if page["cursor"] is None or len(entries) >= limit:
                 return AuditInfo({"entries": entries, "missing_periods": page["missing_periods"]})

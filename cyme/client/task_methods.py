@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Unpack
@@ -21,6 +22,7 @@ from cyme.client.replies.tasks import (
     StackInfo,
     TaskDetailsInfo,
     TaskRetryInfo,
+    WaitingMatchesInfo,
     WholeArgumentsInfo,
     WorkerTasksInfo,
     WorkflowInfo,
@@ -33,6 +35,8 @@ CANCEL_TIMEOUT_S = 100.0
 CONTINUE_TIMEOUT_S = 110.0
 #: A branch returns at most this many tasks, with a link to the next page.
 TASKS_IN_A_PAGE_MAX = 500
+
+_CURSOR = re.compile(r"[?&]cursor=([0-9]+)")
 
 
 class TaskMethods:
@@ -66,17 +70,54 @@ class TaskMethods:
         return self._calls.read_all(SeenTaskInfo, "GET", "/cluster/tasks/", query=filters)
 
     def all_tasks(self, **filters: Unpack[TaskFilters]) -> list[SeenTaskInfo]:
-        """Return tasks as ``tasks`` does, and read as many pages as ``limit`` needs."""
+        """Return tasks as ``tasks`` does, and read as many pages as ``limit`` needs.
+
+        Raises ``Unavailable`` if a branch stays too slow, unless the client has ``on_partial``.
+        """
+        slow: set[str] = set()
+        tasks = self._pages_of_tasks(filters, slow)
+        if tasks and (filters.get("limit") or 0) > TASKS_IN_A_PAGE_MAX:
+            # A task that has changed between two pages has moved to the top of the list.
+            later = self._pages_of_tasks({**filters, "since": tasks[0]["at"]}, slow)
+            moved = {each["uuid"] for each in later}
+            tasks = [*later, *(each for each in tasks if each["uuid"] not in moved)]
+        return [SeenTaskInfo(each) for each in tasks[: filters.get("limit")]]
+
+    def _pages_of_tasks(self, filters: TaskFilters, slow: set[str]) -> list[Any]:
         limit = filters.get("limit") or 0
         query = {**filters, "limit": min(limit, TASKS_IN_A_PAGE_MAX) or None}
-        reply = self._calls.ask("GET", "/cluster/tasks/", query=query)
-        tasks = list_of(reply)
-        while len(tasks) < limit and "link" in reply.headers:
-            next_page = reply.headers["link"].partition(">")[0].lstrip("<")
-            # The link may begin with the prefix that the branch's URL has too.
-            reply = self._calls.ask("GET", f"/cluster/tasks/?{next_page.partition('?')[2]}")
+        tasks: list[Any] = []
+        while True:
+            reply = self._calls.page("/cluster/tasks/", query, slow)
+            self._calls.check_whole(slow)
             tasks += list_of(reply)
-        return [SeenTaskInfo(each) for each in tasks[: filters.get("limit")]]
+            cursor = _CURSOR.search(reply.headers.get("link", ""))
+            if cursor is None or len(tasks) >= limit:
+                return tasks
+            query["cursor"] = cursor[1]
+
+    def waiting_tasks(
+        self,
+        *,
+        app: str | None = None,
+        queue: str | None = None,
+        name: str | None = None,
+        q: str | None = None,
+        limit: int | None = None,
+        redeliver: bool = False,
+    ) -> WaitingMatchesInfo:
+        """Return the matching ``tasks`` that wait in queues or at workers, and their ``count``.
+
+        RabbitMQ's messages are read only with ``redeliver``, which marks them as redelivered.
+        """
+        query = {"app": app, "queue": queue, "name": name, "q": q, "limit": limit}
+        return self._calls.read(
+            WaitingMatchesInfo,
+            "POST" if redeliver else "GET",
+            "/cluster/tasks/waiting/",
+            query=query,
+            timeout_s=max(CANCEL_TIMEOUT_S, self._calls.timeout_s),
+        )
 
     def sorted_tasks(self, sort: str, **filters: Unpack[TaskFilters]) -> list[SeenTaskInfo]:
         """Return the first tasks of the whole history in an order; at most 500.
@@ -214,7 +255,7 @@ class TaskMethods:
         and one task must match them. A page may be short, and may repeat a long workflow.
         """
         filters = {each: value for each, value in locals().items() if each != "self"}
-        return self._calls.read(WorkflowListInfo, "GET", "/cluster/workflows/", query=filters)
+        return WorkflowListInfo(object_of(self._calls.page("/cluster/workflows/", filters)))
 
     def workflow(self, uuid: str, *, members: int | None = None) -> WorkflowInfo:
         """Return the workflow of a task or a group, with at most ``members`` of each group."""
@@ -250,6 +291,7 @@ class TaskMethods:
     ) -> CancelledInfo:
         """Cancel a task or a group, and return the result as ``cancel_matching`` does.
 
+        Its ``outcome`` says what has become of the task, such as ``discarded`` or ``not-found``.
         With ``terminate`` a task that runs is ended. With ``app``, other apps keep their tasks of
         the same id.
         """

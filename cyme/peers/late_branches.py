@@ -17,10 +17,13 @@ _COLLECTORS: Final = ContextVar[tuple[set[BranchId], ...]]("late branches", defa
 
 
 @contextmanager
-def late_branches() -> Iterator[set[BranchId]]:
-    """Yield a set that gets each branch which is late for a question within this block."""
+def late_branches(*, is_private: bool = False) -> Iterator[set[BranchId]]:
+    """Yield a set that gets each branch which is late for a question within this block.
+
+    With ``is_private``, the outer blocks do not get them, because the caller may ask again.
+    """
     late: set[BranchId] = set()
-    token = _COLLECTORS.set((*_COLLECTORS.get(), late))
+    token = _COLLECTORS.set((late,) if is_private else (*_COLLECTORS.get(), late))
     try:
         yield late
     finally:

@@ -85,6 +85,7 @@ class Service:
         self.schedules = areas.task_area.schedules
         self.id_freeing = areas.task_area.id_freeing
         self.task_cancelling = areas.task_area.task_cancelling
+        self.waiting_search = areas.task_area.waiting_search
         self.task_limits = areas.task_area.task_limits
         self.task_retries = areas.task_area.task_retries
         self.task_sending = areas.task_area.task_sending

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from cyme.features.cancelling.freeing import IdFreeing
+from cyme.features.cancelling.listing import WaitingSearch
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.use_cases import TaskCancelling
 from cyme.features.diagnosis.periodic_tasks import PeriodicTasks
@@ -97,6 +98,7 @@ class TaskArea:
             new_run,
             self.mirroring.store,
         )
+        self.waiting_search = WaitingSearch(context, self.task_cancelling, new_run)
         self.id_freeing = IdFreeing(context, cancelled, self.mirroring.store)
         telemetry.follow_workers(self.id_freeing.note)
         self.queue_tasks = QueueTasks(

@@ -1,7 +1,6 @@
 """A worker reports what Celery's text of the arguments leaves out, while a branch asks for it."""
 
 import pytest
-from celery.app.amqp import AMQP
 from celery.worker.state import SOFTWARE_INFO
 
 from cyme.inside.worker import deep_arguments
@@ -47,16 +46,10 @@ def test_arguments_without_a_gap_or_of_a_large_size_stay_as_celery_has_them(rece
     assert "cyme_args" not in receipt(args=args)
 
 
-def test_a_message_without_texts_is_described_by_its_body(receipt, monkeypatch):
-    create = AMQP.as_task_v2
-
-    def without_texts(*args, **options):
-        message = create(*args, **options)
-        del message.headers["argsrepr"], message.headers["kwargsrepr"]
-        return message
-
-    monkeypatch.setattr(AMQP, "as_task_v2", without_texts)
-    fields = receipt(args=(4711,), kwargs={"to": "ann"})
+def test_a_message_without_texts_is_described_by_its_body(worker, receipt):
+    worker.ask(DEEP_COMMAND)
+    worker.receive_raw([[4711], {"to": "ann"}, {}], headers={"task": "pay", "id": "t1"})
+    (fields,) = worker.events.of("task-received")
     assert (fields["cyme_args"], fields["cyme_kwargs"]) == ("(4711,)", "{'to': 'ann'}")
 
 

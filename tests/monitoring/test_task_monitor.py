@@ -39,7 +39,9 @@ def monitor(house):
 
 def test_a_task_whose_receipt_was_missed_is_listed_once(house, monitor):
     house.listeners.deliver(BROKER, task_event("started"))
-    assert [each.uuid for each in monitor.known.search(TaskFilter(), 9, timeout_s=5)] == ["u1"]
+    assert [each.uuid for each in monitor.known.search(TaskFilter(), 9, timeout_s=5).tasks] == [
+        "u1"
+    ]
 
 
 def test_an_outdated_row_takes_no_place_in_an_order(house, monitor):

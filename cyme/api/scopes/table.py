@@ -101,6 +101,7 @@ _TABLE: Final = {
         "show_seen": Rule(checks.own_task, narrow=replies.task),
         "show_arguments": _TASK,
     },
+    "WaitingTasks": {"search peek": _FILTERED},
     "Outcomes": {"wait_masked reveal": Rule(checks.no_foreign_task)},
     "TaskActions": {
         "list_types send limit": _BY_PATH,

@@ -9,7 +9,7 @@ import click
 
 from cyme.cli import kinds
 from cyme.cli.completing import typed_words
-from cyme.cli.exits import BadUsage
+from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.moments import since, until
 from cyme.cli.options import FOLLOW, LISTED, QUEUE, command, on_branch, option, selector
@@ -20,11 +20,14 @@ from cyme.cli.reading.history import read_audit, read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import (
     OTHER_HARM,
+    lacking_tasks,
     note_reach_of_search,
     note_unknown_queues,
+    note_unsearched_arguments,
     read_other_harm,
     read_sorted_tasks,
 )
+from cyme.cli.reading.waiting_tasks import WAITING_TASKS, read_waiting_tasks
 from cyme.cli.session import Session
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
@@ -55,8 +58,14 @@ _OF_TASKS = (kinds.TASKS, kinds.FAILURES, kinds.WORKFLOWS)
 #: A branch lists this many tasks unless it gets a limit.
 _TASKS_LISTED = 50
 
-#: An export without a limit has at most this many tasks.
+#: Kinds that a branch lists in pages.
+_PAGED = (kinds.TASKS, kinds.WORKFLOWS, kinds.AUDIT)
+
+#: An export without a limit has at most this many rows.
 _EXPORTED_MAX = 50_000
+
+#: The filters of ``--waiting``.
+_OF_WAITING = frozenset({"text", "queue", "name", "limit"})
 
 #: The orders in which a branch sorts its whole history.
 _WHOLE_ORDERS = ("runtime_s", "-runtime_s")
@@ -114,6 +123,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get tasks --state FAILURE --limit 1    the latest; 'cyme describe task' has its traceback
     cyme get tasks --sort -runtime_s            the slowest of the whole history
     cyme get tasks --since 1d -o csv            all that match, for a spreadsheet; or jsonl
+    cyme get tasks --waiting -q 4711            those that wait in queues or at workers
     cyme get periodic-tasks                     those that Celery's own beat sends
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and location
@@ -139,6 +149,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("--hide NAME", "Leave out tasks of this name. May be repeated.", multiple=True)
 @option("--release RELEASE", "Show tasks of workers that run this release of the code.")
 @option("--failure ID", "Show the tasks of this row of 'cyme get failures'.")
+@option("--waiting", "Search the tasks in queues and at workers, and not the history.")
+@option("--redeliver", "Let --waiting read RabbitMQ's messages, which marks them as redelivered.")
 @option("--by NAME", "Show the entries of the audit record for this token.")
 @option(
     "--kind",
@@ -154,14 +166,26 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
 def get(
-    session: Session, words: Sequence[str], follow: bool, sort: str | None, **filters: Any
-) -> None:
+    session: Session,
+    words: Sequence[str],
+    follow: bool,
+    sort: str | None,
+    waiting: bool,
+    redeliver: bool,
+    **filters: Any,
+) -> int:
     kind, names = _kind_and_names(words)
     given = {name for name, value in filters.items() if value not in (None, {}, ())}
     _refuse(kinds.INSTANCES if kind is kinds.WORKERS else kind, given)
     if names and kind in {kinds.TASKS, kinds.WORKFLOWS}:  # they are read by their ids
         warn_of_ignored(*filters)
     row_filter = RowFilter(names=names, with_vitals=session.given.output != "name", **filters)
+    if waiting or redeliver:
+        if not waiting or kind is not kinds.TASKS or names or follow or sort or given - _OF_WAITING:
+            raise BadUsage(
+                "'get tasks --waiting' takes only -a, -q, --queue, --name, --limit and --redeliver."
+            )
+        return _print_waiting(session, row_filter, redeliver=redeliver)
     if kind is kinds.EVENTS and (row_filter.limit or 0) > EVENTS_MAX:
         raise BadUsage(f"--limit is at most {EVENTS_MAX} for events.")
     if row_filter.text and kind in {kinds.TASKS, kinds.FAILURES}:
@@ -176,8 +200,8 @@ def get(
         from cyme.cli.following import watch_rows  # noqa: PLC0415 - on request
 
         watch_rows(session, kind, row_filter)
-        return
-    rows, missing = _read_sorted(session, kind, row_filter, sort)
+        return Exit.OK
+    rows, missing, is_whole = _read_sorted(session, kind, row_filter, sort)
     is_one = len(names) == 1 and kind not in _ABOUT_NAMES
     is_one |= kind is kinds.RELEASES and len(names) == 1 and names[0].isdecimal()
     nothing = "The audit record has no such entries." if kind is kinds.AUDIT else ""
@@ -186,6 +210,20 @@ def get(
     )
     if kind is kinds.FAILURES and not (names or row_filter.state):
         _print_other_harm(session, row_filter)
+    # A person reads the warning below a table, but a program reads only the exit code.
+    form = form_of(session)
+    is_data = form.name in EXPORTS or (kind in {*_PAGED, *_OF_TASKS} and not form.is_table)
+    return Exit.PARTLY if is_data and not is_whole else Exit.OK
+
+
+def _print_waiting(session: Session, row_filter: RowFilter, *, redeliver: bool) -> int:
+    if row_filter.text:
+        note_unsearched_arguments(session)
+    form = form_of(session)
+    is_export = form.name in EXPORTS and row_filter.limit is None
+    rows = read_waiting_tasks(session, row_filter, is_export=is_export, redeliver=redeliver)
+    print_rows(session, WAITING_TASKS, rows, nothing="No waiting task was found.")
+    return Exit.PARTLY if session.lacks and not form.is_table else Exit.OK
 
 
 def _print_other_harm(session: Session, row_filter: RowFilter) -> None:
@@ -207,41 +245,54 @@ def _kind_and_names(words: Sequence[str]) -> tuple[kinds.ResourceKind[Any], list
 
 def _read_sorted(
     session: Session, kind: kinds.ResourceKind[Any], row_filter: RowFilter, sort: str | None
-) -> tuple[Sequence[TypedInfo], list[MissingPeriodInfo] | None]:
+) -> tuple[Sequence[TypedInfo], list[MissingPeriodInfo] | None, bool]:
+    """Return the rows, the periods that they lack, and whether they are all that was asked for."""
     is_history = kind is kinds.TASKS and not row_filter.names
-    is_export = is_history and form_of(session).name in EXPORTS and row_filter.limit is None
+    is_export = form_of(session).name in EXPORTS and not (row_filter.limit or row_filter.names)
+    most = EVENTS_MAX if kind is kinds.EVENTS else _EXPORTED_MAX
+    is_export &= kind in {*_PAGED, kinds.EVENTS}
     if is_export:
-        row_filter = row_filter._replace(limit=_EXPORTED_MAX)
+        row_filter = row_filter._replace(limit=most)
     limit = row_filter.limit or _TASKS_LISTED
-    if is_history and sort in _WHOLE_ORDERS and limit <= TASKS_IN_A_PAGE_MAX:
-        tasks = read_sorted_tasks(session, row_filter, sort)
-        return tasks, read_missing_periods(session, row_filter)
-    rows, missing = _read(session, kind, row_filter)
-    if is_export and len(rows) >= limit:
-        session.warn(f"These are the newest {limit} tasks. --until reaches older ones.")
-    elif is_history and sort and len(rows) >= limit:
+    lacks_before = session.lacks
+    rows: Sequence[TypedInfo]
+    missing = None
+    is_sorted = is_history and sort in _WHOLE_ORDERS and limit <= TASKS_IN_A_PAGE_MAX
+    if sort and is_sorted:
+        rows = read_sorted_tasks(session, row_filter, sort)
+    elif kind is kinds.AUDIT:
+        rows, missing = read_audit(session, row_filter)
+    else:
+        rows = rows_of(session, kind, row_filter)
+    is_whole = session.lacks == lacks_before
+    if kind in _OF_TASKS and not row_filter.names:
+        missing = _missing_periods(session, row_filter, () if is_sorted else rows)
+        # A branch that has failed is not late. One that is late only now has given its rows.
+        if is_export and not session.missing_branches:
+            is_whole &= all(each.reason != "branch-away" for each in missing)
+    if is_export and len(rows) >= most:
+        hint = " --until reaches older ones." if kind in _PAGED else ""
+        session.warn(f"These are only the newest {most} rows.{hint}")
+        is_whole = False
+    elif is_history and sort and not is_sorted and len(rows) >= limit:
         session.info(f"Only the newest {limit} tasks are sorted.")
-    if sort:
+    if is_history and is_export and not is_whole:
+        session.warn(f"The export lacks {lacking_tasks(session, row_filter, len(rows))}.")
+    if sort and not is_sorted:
         rows = _sorted(kind, rows, sort.lstrip("-"), reverse=sort.startswith("-"))
-    return rows, missing
+    return rows, missing, is_whole
 
 
-def _read(
-    session: Session, kind: kinds.ResourceKind[Any], row_filter: RowFilter
-) -> tuple[Sequence[TypedInfo], list[MissingPeriodInfo] | None]:
-    """Return the rows and, if they come from the past, the periods that they lack."""
-    if kind is kinds.AUDIT:
-        return read_audit(session, row_filter)
-    rows: Sequence[TypedInfo] = rows_of(session, kind, row_filter)
-    if kind not in _OF_TASKS or row_filter.names:
-        return rows, None
+def _missing_periods(
+    session: Session, row_filter: RowFilter, rows: Sequence[TypedInfo]
+) -> list[MissingPeriodInfo]:
     if row_filter.queue:
         note_unknown_queues(session, row_filter)
     is_cut = len(rows) >= (row_filter.limit or _TASKS_LISTED)
     # The table does not reach earlier periods.
     if is_cut and isinstance(last := rows[-1], SeenTaskInfo) and form_of(session).is_table:
         row_filter = row_filter._replace(since=parsed(last.at))
-    return rows, read_missing_periods(session, row_filter)
+    return read_missing_periods(session, row_filter)
 
 
 def _refuse(kind: kinds.ResourceKind[Any], given: Set[str]) -> None:

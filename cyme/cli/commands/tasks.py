@@ -211,13 +211,27 @@ def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) ->
     return Exit.PARTLY if result.left_out and not dry_run else Exit.OK
 
 
+_REMEMBERED = "Cyme remembers the id, and workers discard its task or group if they receive it."
+_OUTCOMES = {
+    "waiting": "The task {} is cancelled. It has not started, and its worker will discard it.",
+    "discarded": "The task {} is cancelled. Its worker has discarded it.",
+    "terminated": "The task {} is ended.",
+    "already-cancelled": "The task {} was cancelled before, and will not run.",
+    "running": "The task {} has started and keeps running, without retries; --terminate ends it.",
+    "ended": "The task {} was not cancelled, because it has already ended.",
+    "uncertain": "The task {} may still run.",
+    "not-found": f"No task {{}} was found, in a queue or at a worker. {_REMEMBERED}",
+    "not-searched": f"No task {{}} was found, but not all messages were read. {_REMEMBERED}",
+}
+
+
 @command(
     "cancel",
     """Cancel tasks by their ids, by the id of their group, or by options.
 
 No worker runs them any more, whether they wait in a queue, in a worker or for their ETA. Tasks that
 are sent later are not affected. A running task continues, unless you add --terminate. The command
-exits with 8 if it cannot reach or end a task, and explains why.""",
+exits with 8 if it cannot read, reach or end a task, and explains why.""",
     """
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
@@ -291,21 +305,9 @@ def _cancelled(result: CancelledInfo, *, dry_run: bool, terminate: bool) -> str:
 
 
 def _cancelled_by_id(uuid: str, result: CancelledInfo, *, terminate: bool) -> str:
-    count = result.count
-    running = result.running
-    if count + running > 1:
-        return f"Group {uuid}: {_cancelled(result, dry_run=False, terminate=terminate)}"
-    if running and terminate:
+    if result.outcome == "running" and terminate:
         return f"The task {uuid} is not known to have ended."
-    if running:
-        return (
-            f"The task {uuid} has started and keeps running, without retries; --terminate ends it."
-        )
-    if count:
-        return f"The task {uuid} is {'ended' if result.terminated else 'cancelled'}."
-    if result.missed or result.out_of_reach:
-        return f"The task {uuid} {'was not cancelled' if result.missed else 'may still run'}."
-    return (
-        f"No waiting task was found for {uuid}. Workers discard the task or the group of that id "
-        "if they receive it."
-    )
+    if result.outcome in _OUTCOMES:
+        return _OUTCOMES[result.outcome].format(uuid)
+    of_what = f"Group {uuid}" if result.outcome == "group" else uuid
+    return f"{of_what}: {_cancelled(result, dry_run=False, terminate=terminate)}"

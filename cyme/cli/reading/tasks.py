@@ -17,6 +17,7 @@ from cyme.client.replies.tasks import (
     ListedWorkflowInfo,
     SeenTaskInfo,
 )
+from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -61,6 +62,17 @@ def _filters(session: Session, row_filter: RowFilter) -> TaskFilters:
     )
 
 
+def lacking_tasks(session: Session, row_filter: RowFilter, listed: int) -> str:
+    """Return in words how many matching tasks a list lacks."""
+    if row_filter.failure is None:  # a count cannot filter by that
+        total = session.patient_client.count_tasks(
+            **_filters(session, row_filter._replace(limit=None))
+        )
+        if (more := total.count - listed) > 0:
+            return f"{'' if total.is_exact else 'at least '}{counted(more, 'task')}"
+    return "an unknown number of tasks"
+
+
 def read_periodic_tasks(session: Session, row_filter: RowFilter) -> list[PeriodicTaskInfo]:
     rows = [
         each for each in session.patient_client.periodic_tasks() if session.app in {None, each.app}
@@ -71,7 +83,9 @@ def read_periodic_tasks(session: Session, row_filter: RowFilter) -> list[Periodi
 def read_failures(session: Session, row_filter: RowFilter) -> list[FailureGroupInfo]:
     failures = _failures(session, row_filter)
     if not failures.is_complete:
-        session.warn("There are too many failures to list them all; choose fewer with --since.")
+        session.warn_of_lack(
+            "There are too many failures to list them all; choose fewer with --since."
+        )
     groups = {each.id: each for each in failures.groups}
     for state in () if row_filter.state else OTHER_HARM:
         if not groups.keys() >= set(row_filter.names):
@@ -108,21 +122,21 @@ def note_reach_of_search(session: Session, row_filter: RowFilter) -> None:
     for note in filter(None, (search.note, search.cut_note)):
         session.warn(note)
     if search.waiting_note:
-        line = f"cyme cancel -q {shlex.quote(row_filter.text or '')} --deep --dry-run"
+        line = f"cyme get tasks --waiting -q {shlex.quote(row_filter.text or '')}"
         session.warn(f"{search.waiting_note} This lists those that match: {line}")
 
 
 def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
     """Warn if a filter by queue leaves out tasks whose queue is not known."""
-    counted = session.patient_client.count_tasks(
+    total = session.patient_client.count_tasks(
         app=session.app,
         queue=row_filter.queue,
         name=row_filter.name,
         since=row_filter.since,
         until=row_filter.until,
     )
-    if counted.note:
-        session.warn(counted.note)
+    if total.note:
+        session.warn(total.note)
 
 
 def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
@@ -130,6 +144,7 @@ def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkfl
         return [_workflow(session, name) for name in row_filter.names]
     limit = row_filter.limit or _WORKFLOWS
     rows = dict[str, ListedWorkflowInfo]()
+    missing = set[str]()
     cursor = None
     deadline = time.monotonic() + _WORKFLOWS_S * max(1, limit / _WORKFLOWS_MAX)
     while True:
@@ -144,16 +159,19 @@ def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkfl
             cursor=cursor,
             limit=min(limit, _WORKFLOWS_MAX),
         )
+        missing.update(page.missing_branches)
         for row in page.workflows:
             rows.setdefault(row.uuid, row)
         if (cursor := page.cursor) is None or len(rows) >= limit:
             break
         if time.monotonic() > deadline:
             reached = page.searched_to
-            session.warn(f"The search went back to {reached}; --until {reached} continues it.")
+            session.warn_of_lack(
+                f"The search went back to {reached}; --until {reached} continues it."
+            )
             break
-    if missing := page.missing_branches:
-        session.warn(f"Workflows may be missing, because {', '.join(missing)} did not answer.")
+    if names := ", ".join(sorted(missing)):
+        session.warn_of_lack(f"Workflows may be missing, because {names} did not answer.")
     return list(rows.values())[:limit]
 
 

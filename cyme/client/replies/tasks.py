@@ -222,8 +222,14 @@ class CancelledInfo(TypedInfo):
     run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
     ``selection`` names the tasks that the dry run of a search has counted. ``tasks`` are the
     first 50 that it takes.
+
+    Only a cancel by id has an ``outcome``. The task will not run after ``waiting``, ``discarded``,
+    ``terminated`` and ``already-cancelled``. It had started with ``running`` and ``ended``, and may
+    still run with ``uncertain``. With ``not-found`` and ``not-searched``, the id is only
+    remembered. With ``group``, the counts have the outcome.
     """
 
+    outcome: str | None
     count: int
     terminated: int
     running: int
@@ -235,6 +241,33 @@ class CancelledInfo(TypedInfo):
     warnings: Sequence[str]
     selection: str | None
     tasks: Sequence[ChosenTaskInfo]
+
+
+class WaitingMatchInfo(TypedInfo):
+    """A task that has not started, with the beginning of its masked arguments.
+
+    ``worker`` is null while it is at the broker.
+    """
+
+    uuid: str
+    name: str
+    queue: str | None
+    worker: str | None
+    args: str | None
+    kwargs: str | None
+
+
+class WaitingMatchesInfo(TypedInfo):
+    """The first ``tasks`` that match, and the ``count`` of all. Cancelled tasks are left out.
+
+    ``notes`` say why matches may be missing. With ``needs_peek``, the broker has messages that
+    only a POST reads.
+    """
+
+    tasks: Sequence[WaitingMatchInfo]
+    count: int
+    needs_peek: bool
+    notes: Sequence[str]
 
 
 class TaskNowInfo(TypedInfo):

@@ -3,10 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import StrEnum
 
 from msgspec import Struct
 
 from cyme.features.tasks.reach import LISTED_MAX, ChosenTask
+
+
+class Outcome(StrEnum):
+    """What a cancel by id has done. If brokers disagree, the first one counts."""
+
+    GROUP = "group"  # the id is that of a group, and the counts say the rest
+    TERMINATED = "terminated"
+    RUNNING = "running"
+    ENDED = "ended"  # by itself, before the cancel reached it
+    UNCERTAIN = "uncertain"  # it may still run
+    DISCARDED = "discarded"  # a worker had it, and has confirmed that
+    WAITING = "waiting"  # it has not started, and the worker that gets to it discards it
+    ALREADY_CANCELLED = "already-cancelled"
+    NOT_SEARCHED = "not-searched"  # it may be in a place that was not read
+    NOT_FOUND = "not-found"
 
 
 class Cancelled(Struct, frozen=True, kw_only=True):
@@ -25,6 +41,7 @@ class Cancelled(Struct, frozen=True, kw_only=True):
         warnings: Sentences that explain why the cancel is incomplete, and other notes.
         selection: Names the tasks that a dry run of a search has counted.
         tasks: The first of the tasks that it takes.
+        outcome: The ``Outcome`` of a cancel by id. A leader names only one that no count shows.
     """
 
     count: int = 0
@@ -38,11 +55,13 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     selection: str | None = None
     tasks: tuple[ChosenTask, ...] = ()
+    outcome: str | None = None
 
 
 def combined(parts: Iterable[Cancelled]) -> Cancelled:
     """Return the sum of several results."""
     every = list(parts)
+    outcomes = {each.outcome for each in every}
     return Cancelled(
         count=sum(each.count for each in every),
         terminated=sum(each.terminated for each in every),
@@ -54,6 +73,7 @@ def combined(parts: Iterable[Cancelled]) -> Cancelled:
         is_complete=all(each.is_complete for each in every),
         warnings=tuple(dict.fromkeys(warning for each in every for warning in each.warnings)),
         tasks=tuple(task for each in every for task in each.tasks)[:LISTED_MAX],
+        outcome=next((each.value for each in Outcome if each in outcomes), None),
     )
 
 

@@ -24,13 +24,20 @@ from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
-from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match, is_of_apps, timeless
-from cyme.features.cancelling.tally import caveats, tally
+from cyme.features.cancelling.report import Cancelled, Outcome, combined, remark, shortfall
+from cyme.features.cancelling.search import (
+    CancelRequest,
+    CancelSearch,
+    Finds,
+    Match,
+    is_of_apps,
+    is_task_id,
+    timeless,
+)
+from cyme.features.cancelling.tally import caveats, heard_outcomes, left_out, tally, unlisted_match
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
-from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
-from cyme.features.tasks.reach import LISTED_MAX, note_on_unsearched
+from cyme.features.tasks.reach import LISTED_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.features.workers.use_cases import Workers
@@ -41,7 +48,8 @@ from cyme.models.running_workers import Presence
 from cyme.models.tasks import TaskState
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.words import counted
+from cyme.peers.late_branches import late_branches
+from cyme.text.words import counted, listed
 from cyme.values import replace
 from cyme.worker_protocol.additions import RULES_ADDITION
 from cyme.worker_protocol.cancelled_ids import is_reusable, scope_entries
@@ -125,15 +133,9 @@ class CancelRun(UseCases):
     def run(self, timeout_s: float, only: Container[str] | None = None) -> Cancelled:
         """Cancel the matching tasks, or those of them that are in ``only``."""
         request = self._request
-        search = self._new_search()
+        began_at = self._clock.wall()
         with ExitStack() as passes:
-            # Tasks keep starting until they are cancelled, so ping workers while reading queues.
-            finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
-            passes.callback(finding.kill)
-            if request.includes_queues:
-                self._read_queues(search, passes, timeout_s)
-            finding.get()
-            self._ask_workers(search)
+            search = self._search(passes, timeout_s)
             matches, doubtful = self._chosen(search)
             if only is not None:
                 matches = {uuid: match for uuid, match in matches.items() if uuid in only}
@@ -144,18 +146,31 @@ class CancelRun(UseCases):
             outcomes = self._outcomes(matches)
             with suppress(CymeError):  # RabbitMQ requeues the messages when a connection ends
                 passes.close()
+        if request.uuid is not None and request.uuid not in search.still_waiting:
+            matches = unlisted_match(request.uuid, outcomes) | matches
         outcomes = self._await_terminations(matches, outcomes)
-        counts = tally(self._request, matches, self._holdings, outcomes)
+        heard = self._heard_outcomes(matches, outcomes, began_at)
+        counts = tally(self._request, matches, self._holdings, outcomes, heard)
         ending = (each for each in matches.values() if request.terminate or not each.task.runs)
         counts = replace(counts, tasks=tuple(map(search.described, islice(ending, LISTED_MAX))))
         self._report_left_out(search)
         unread = self._waiting.unread_report()
         return combined([counts, unread, *self._reports, *self._of_workers()])
 
+    def look(self, timeout_s: float) -> Finds:
+        """Find the matching tasks, and cancel none."""
+        with ExitStack() as passes:
+            search = self._search(passes, timeout_s)
+            matches, _ = self._matches(search)
+        problems = [warning for each in self._reports for warning in each.warnings]
+        unlisting = [] if self._waiting.shows_taken else self._unlisting()
+        problems += self._waiting.problems
+        return Finds(search, matches, self._waiting.unread, unlisting, problems)
+
     def _cancel(self, search: CancelSearch, uuids: Sequence[str]) -> None:
         # A group's id covers its tasks. So it comes first, and is sent even if there is no room.
         lasting = filter(None, [self._request.lasting_id])
-        ids = list(dict.fromkeys([*lasting, *uuids]))[: max(1, _room(search))]
+        ids = list(dict.fromkeys([*lasting, *uuids]))[: max(1, search.room)]
         scopes = self._scopes(search, ids)
         renewed = self._to_renew(search, [*scopes, *ids])
         self._reports.append(self._publish(ids, [*renewed, *scopes]))
@@ -171,9 +186,24 @@ class CancelRun(UseCases):
             if (apps := search.scope_of(each))
             for entry in scope_entries(each, apps)
         ]
-        return entries if len(entries) + len(ids) <= _room(search) else []
+        return entries if len(entries) + len(ids) <= search.room else []
 
     # --- finding ---------------------------------------------------------------------------------
+
+    def _search(self, passes: ExitStack, timeout_s: float) -> CancelSearch:
+        with late_branches() as late:
+            search = self._new_search()
+        if late and self._request.lasting_id is None:
+            why = f"The task history of {listed(sorted(late))} did not answer in time."
+            self._reports.append(shortfall(f"{why} Tasks that only it shows are missing."))
+        # Tasks keep starting until they are cancelled, so ping workers while reading queues.
+        finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
+        passes.callback(finding.kill)
+        if self._request.includes_queues:
+            self._read_queues(search, passes, timeout_s)
+        finding.get()
+        self._ask_workers(search)
+        return search
 
     def _new_search(self) -> CancelSearch:
         task_filter = self._request.wanted
@@ -282,6 +312,12 @@ class CancelRun(UseCases):
 
     def _chosen(self, search: CancelSearch) -> tuple[dict[str, Match], list[str]]:
         """Return the tasks to cancel, and the ids of tasks in events that seem to be gone."""
+        matches, doubtful = self._matches(search)
+        room = search.room
+        chosen = self._within(matches, room)
+        return chosen, doubtful[: max(0, room - len(chosen))]
+
+    def _matches(self, search: CancelSearch) -> tuple[dict[str, Match], list[str]]:
         matches = dict(search.matches)
         doubtful: list[str] = []
         unread_in: list[str] = []  # the queue of each match whose message was not read
@@ -294,9 +330,7 @@ class CancelRun(UseCases):
             if not match.task.runs and not self._is_reserved(task):
                 unread_in.append(match.task.queue)
         self._waiting.discount(unread_in)
-        room = _room(search)
-        chosen = self._within(matches, room)
-        return chosen, doubtful[: max(0, room - len(chosen))]
+        return matches, doubtful
 
     def _only_in_events(self, search: CancelSearch) -> list[TaskSighting]:
         """Return the open tasks of this broker that no queue and no worker has shown."""
@@ -410,24 +444,31 @@ class CancelRun(UseCases):
             outcomes = outcomes | self._ask_outcomes(ending)
         return outcomes
 
+    def _heard_outcomes(
+        self, matches: Mapping[str, Match], outcomes: Mapping[str, CancelOutcome], since: float
+    ) -> dict[str, CancelOutcome]:
+        """Return what events show of the waiting tasks at workers that report no outcome."""
+        waiting = [uuid for uuid, each in matches.items() if not each.task.runs]
+        if self._request.dry_run or not waiting or self._nodes.keys() <= outcomes.keys():
+            return {}
+        gevent.sleep(EVENT_S)
+        heard = heard_outcomes(map(self._telemetry.known.seen, waiting), since)
+        return {node: each for node, each in heard.items() if node not in outcomes}
+
+    def _unlisting(self) -> list[str]:
+        return [it for it in self._nodes if self._holdings.get(it, Holdings(unlisted=1)).unlisted]
+
     # --- warnings --------------------------------------------------------------------------------
 
     def _report_left_out(self, search: CancelSearch) -> None:
         """Warn of the waiting tasks that another cancel of this kind would not reach either."""
-        if undated := len(search.undated):
-            why = "Their messages do not record when they were sent; leave out since and until."
-            self._reports.append(
-                shortfall(f"Not cancelled: {counted(undated, 'waiting task')}. {why}", undated)
-            )
-        if ambiguous := len(search.ambiguous):
-            why = "They may belong to another app with the same queue; use a token for all apps."
-            self._reports.append(
-                shortfall(f"Not cancelled: {counted(ambiguous, 'waiting task')}. {why}", ambiguous)
-            )
-        if unsearched := len(search.unsearched):
-            self._reports.append(shortfall(note_on_unsearched(unsearched), unsearched))
+        self._reports += left_out(search)
         if self._request.lasting_id is None:
             self._reports += self._waiting.take_unreadable()
+        elif search.has_found_cancelled():
+            self._reports.append(Cancelled(outcome=Outcome.ALREADY_CANCELLED.value))
+        elif self._unlisting() and not self._waiting.shows_taken:
+            self._reports.append(Cancelled(outcome=Outcome.NOT_SEARCHED.value))
 
     def _of_workers(self) -> Iterator[Cancelled]:
         for node in sorted(self._nodes):
@@ -452,13 +493,3 @@ class CancelRun(UseCases):
             return math.inf
         slots = self._find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)
-
-
-def _room(search: CancelSearch) -> int:
-    """Return how many new ids fit beside those of cancelled tasks that still wait."""
-    return max(0, cancelled_tasks.COUNT_MAX - len(search.still_waiting))
-
-
-def is_task_id(text: str) -> bool:
-    """Return whether a text can be an id in the file of cancelled tasks."""
-    return 1 <= len(text) <= TASK_ID_CHARS_MAX and text.isprintable()

@@ -16,7 +16,9 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
@@ -47,6 +49,7 @@ class CancelRequest(Struct, frozen=True, kw_only=True):
     has_new_id: bool = False  # whether ``lasting_id`` was not cancelled before this request
     #: The time of the cancel. With a time of its own, a slow broker would cancel a freed id again.
     at: float = 0.0
+    may_take: bool = False  # whether a dry run reads the messages that a read changes
 
     @property
     def lasting_id(self) -> str | None:
@@ -122,6 +125,11 @@ class CancelSearch:
         self._searched: set[str] = set()  # those whose whole arguments lack the text
         self._found_in: defaultdict[str, set[str]] = defaultdict(set)  # the apps, by id
 
+    @property
+    def room(self) -> int:
+        """How many new ids fit beside those of cancelled tasks that still wait."""
+        return max(0, cancelled_tasks.COUNT_MAX - len(self.still_waiting))
+
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
             seen = self.by_events.get(task.uuid)
@@ -169,6 +177,13 @@ class CancelSearch:
         if self.request.has_new_id and uuid == self.request.lasting_id:
             return False
         return all(self.cancelled.covers(uuid, app) for app in apps or [""])
+
+    def has_found_cancelled(self) -> bool:
+        """Return whether the task of a cancel by id is open, and an earlier cancel covers it."""
+        uuid = self.request.uuid or ""
+        seen = self.by_events.get(uuid)
+        is_covered = seen is not None and self.was_cancelled(uuid, [seen.app or ""])
+        return is_covered or uuid in self.still_waiting
 
     def _add(self, task: OpenTask, node: str, state: str) -> None:
         if task.uuid in self.by_events:
@@ -258,8 +273,29 @@ class CancelSearch:
         return apps if own is None else frozenset({own})
 
 
+class Finds(NamedTuple):
+    """What a search has found, and what it could not read.
+
+    Attributes:
+        unread: The number of unread messages, by queue.
+        unlisting: The workers that have not listed all their tasks.
+        problems: Sentences on the queues and histories that could not be read.
+    """
+
+    search: CancelSearch
+    matches: Mapping[str, Match]
+    unread: Mapping[str, int]
+    unlisting: Collection[str]
+    problems: Collection[str]
+
+
 def _is_whole(args: str | None, kwargs: str | None) -> bool:
     return bool(args or kwargs) and not has_gap(args, kwargs)
+
+
+def is_task_id(text: str) -> bool:
+    """Return whether a text can be an id in the file of cancelled tasks."""
+    return 1 <= len(text) <= TASK_ID_CHARS_MAX and text.isprintable()
 
 
 def timeless(task_filter: TaskFilter) -> TaskFilter:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 
-from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
-from cyme.features.cancelling.search import CancelRequest, Match
-from cyme.models.open_tasks import CancelOutcome, Holdings
+from cyme.features.cancelling.report import Cancelled, Outcome, combined, remark, shortfall
+from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match
+from cyme.features.tasks.reach import note_on_unsearched
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
+from cyme.models.tasks import TaskState
+from cyme.monitoring.seen_task import SeenTask
 from cyme.text.words import counted
 from cyme.worker_protocol.additions import described
 
@@ -20,9 +23,13 @@ def tally(
     matches: Mapping[str, Match],
     holdings: Mapping[str, Holdings],
     outcomes: Mapping[str, CancelOutcome],
+    heard: Mapping[str, CancelOutcome],
 ) -> Cancelled:
-    """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it."""
-    reports = []
+    """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it.
+
+    ``heard`` has the outcomes that events show of the workers that have reported none.
+    """
+    reports: list[Cancelled] = []
     # A task counts as running until a worker that listed it reports another outcome.
     running = {uuid: each.node for uuid, each in matches.items() if each.task.runs}
     terminated = set[str]()
@@ -34,21 +41,15 @@ def tally(
         running |= dict.fromkeys(matches.keys() & (outcome.running | outcome.ending), node)
         terminated |= matches.keys() & outcome.terminated
         ended |= matches.keys() & outcome.ended
-        if taken := outcome.out_of_reach & {*matches, request.uuid}:
-            out_of_reach |= taken
-            warning = (
-                f"Not cancelled: {counted(len(taken), 'task')} on {node}. The task's own Strategy "
-                "had taken the message, and Cyme cannot take it back."
-            )
-            reports.append(shortfall(warning, len(taken)))
-        if not outcome.with_children.isdisjoint(matches):
-            warning = (
-                f"Processes that {node} started during a terminated task are still running. A "
-                "greenlet pool cannot know which task started them, so it does not end them."
-            )
-            reports.append(shortfall(warning))
+        taken = outcome.out_of_reach & {*matches, request.uuid}
+        out_of_reach |= taken
+        reports += _left_at(node, len(taken), not outcome.with_children.isdisjoint(matches))
+    for node, outcome in heard.items():
+        running |= dict.fromkeys(outcome.running, node)
+        ended |= outcome.ended
 
     waiting = {uuid for uuid, each in matches.items() if not each.task.runs}
+    started = len(waiting & running.keys())
     waiting -= terminated | out_of_reach | running.keys()
     # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
     unsafe = {node for node, each in holdings.items() if each.runs_revoked}
@@ -58,6 +59,10 @@ def tally(
         for node, count in Counter(running.values()).items():
             why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
             reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
+    elif started:
+        reports.append(
+            shortfall(f"{counted(started, 'task')} started before the cancel reached the workers.")
+        )
     if missed := len(waiting & ended):
         reports.append(
             shortfall(f"{counted(missed, 'task')} ran before the cancel reached the workers.")
@@ -68,7 +73,51 @@ def tally(
         running=len(running),
         missed=missed,
     )
-    return combined([counts, *reports])
+    # Only a worker that has reported its outcome has confirmed what became of its task.
+    held = {uuid for uuid in matches.keys() & {request.uuid} if matches[uuid].node in outcomes}
+    discarded = held & (waiting - ended)
+    over = {uuid for uuid in held if matches[uuid].task.runs} - terminated - running.keys()
+    word = Outcome.DISCARDED if discarded else Outcome.ENDED if over else None
+    return combined([counts, *reports, Cancelled(outcome=word and word.value)])
+
+
+def _left_at(node: str, taken: int, has_children: bool) -> Iterator[Cancelled]:
+    if taken:
+        warning = (
+            f"Not cancelled: {counted(taken, 'task')} on {node}. The task's own Strategy "
+            "had taken the message, and Cyme cannot take it back."
+        )
+        yield shortfall(warning, taken)
+    if has_children:
+        yield shortfall(
+            f"Processes that {node} started during a terminated task are still running. A "
+            "greenlet pool cannot know which task started them, so it does not end them."
+        )
+
+
+def unlisted_match(uuid: str, outcomes: Mapping[str, CancelOutcome]) -> dict[str, Match]:
+    """Return a task that has begun, although it was on its way to its worker during the search."""
+    for node, each in outcomes.items():
+        if uuid in each.running | each.ended | each.ending | each.terminated:
+            return {uuid: Match(OpenTask(uuid, "", ""), node)}
+    return {}
+
+
+def heard_outcomes(tasks: Iterable[SeenTask | None], since: float) -> dict[str, CancelOutcome]:
+    """Return the tasks that have started or ended after a time, by their workers."""
+    running = defaultdict[str, set[str]](set)
+    ended = defaultdict[str, set[str]](set)
+    for task in tasks:
+        if task is None or task.at <= since:
+            continue  # an earlier message with the same id may have run
+        if task.state == TaskState.STARTED:
+            running[task.worker].add(task.uuid)
+        elif task.state in {TaskState.SUCCESS, TaskState.FAILURE}:
+            ended[task.worker].add(task.uuid)
+    return {
+        node: CancelOutcome(running=frozenset(running[node]), ended=frozenset(ended[node]))
+        for node in {*running, *ended}
+    }
 
 
 def _why_not_ended(
@@ -86,6 +135,18 @@ def _why_not_ended(
         "An earlier worker of that instance runs it; 'cyme delete earlier-workers' ends that "
         "worker."
     )
+
+
+def left_out(search: CancelSearch) -> Iterator[Cancelled]:
+    """Yield warnings about the tasks of which a search cannot tell whether they match."""
+    if undated := len(search.undated):
+        why = "Their messages do not record when they were sent; leave out since and until."
+        yield shortfall(f"Not cancelled: {counted(undated, 'waiting task')}. {why}", undated)
+    if ambiguous := len(search.ambiguous):
+        why = "They may belong to another app with the same queue; use a token for all apps."
+        yield shortfall(f"Not cancelled: {counted(ambiguous, 'waiting task')}. {why}", ambiguous)
+    if unsearched := len(search.unsearched):
+        yield shortfall(note_on_unsearched(unsearched), unsearched)
 
 
 def caveats(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Final
 from uuid import uuid4
@@ -21,9 +21,10 @@ from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.cancelling.report import Cancelled, combined, remark, shortfall
-from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
-from cyme.features.cancelling.search import CancelRequest, is_of_apps
+from cyme.features.cancelling.outcomes import with_outcome
+from cyme.features.cancelling.report import Cancelled, Outcome, combined, shortfall
+from cyme.features.cancelling.run import UNDER_WAY, CancelRun
+from cyme.features.cancelling.search import CancelRequest, is_of_apps, is_task_id
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans
@@ -66,6 +67,8 @@ UNIQUE_ID_CHARS_MIN: Final = 32
 
 #: A branch remembers the tasks of this many dry runs.
 SELECTIONS_MAX: Final = 20
+
+_ENDS: Final = frozenset({TaskState.SUCCESS, TaskState.FAILURE, TaskState.REVOKED})
 
 #: Pools that cannot end a running task.
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
@@ -120,6 +123,7 @@ class TaskCancelling(UseCases):
             members = TaskFilter(group=uuid, apps=apps, limit=SELECTED_MAX)
             if self._is_group(members, caller, timeout_s):
                 request = CancelRequest(wanted=members, terminate=terminate)
+                return replace(self._cancel(request, caller, timeout_s), outcome=Outcome.GROUP)
         else:
             # A rejected task may be back in its queue, and so may one that has replaced itself.
             may_wait = seen.state in {*UNDER_WAY, TaskState.REJECTED, TaskState.UNKNOWN}
@@ -142,11 +146,11 @@ class TaskCancelling(UseCases):
 
         group = cancel(replace(of_app, group=uuid))
         if group.count or group.running:
-            return group
+            return replace(group, outcome=Outcome.GROUP)
         if len(uuid) >= UNIQUE_ID_CHARS_MIN:
             task = cancel(replace(of_app, text=uuid))
             if task.count or task.running or task.warnings:
-                return task
+                return with_outcome(task)
         raise NotFound.of("task", uuid, f"This token sees only the tasks of {app}.")
 
     def cancel_all(
@@ -196,34 +200,44 @@ class TaskCancelling(UseCases):
         has_new_id = request.lasting_id is not None and request.lasting_id not in self._cancelled
         at = self._cancelled.next_moment()
         request = replace(request, is_confined=caller.app is not None, has_new_id=has_new_id, at=at)
-        unloaded = self._learn_queues(request, timeout_s)
-        results, failures = self._ask_leaders(request, caller, timeout_s)
-        parts = [*results.values(), *failures, unloaded]
+        unloaded = self.learn_queues(request, timeout_s)
+        parts = [*self._ask_leaders(request, caller, timeout_s), unloaded]
         if request.dry_run:
             return combined(parts)
         # If no leader has stored the id, it still has to reach the workers of this cluster.
         if request.lasting_id is not None and request.lasting_id not in self._cancelled:
             parts.append(self._keep([request.lasting_id], at, caller))
         done = combined(parts)
-        is_by_id = request.uuid is not None
-        is_found = done.count or done.running or done.out_of_reach
-        if is_by_id and done.unread and not is_found:
-            done = combined([done, _unsearched(results)])
-        if is_by_id or done.count or done.running:
-            what = f"task {request.uuid}" if is_by_id else counted(done.count, "task")
-            self._writes.record("tasks.cancelled", caller, f"{what} cancelled", app=caller.app)
+        what = f"{counted(done.count, 'task')} cancelled"
+        if request.uuid is not None:
+            is_found = done.count or done.running or done.missed or done.outcome == Outcome.ENDED
+            done = with_outcome(done, None if is_found else self._end_of(request.uuid, request))
+            what = f"task {request.uuid} cancelled"
+            if not done.count:
+                what = f"cancel of task {request.uuid} stored: {done.outcome}"
+        if request.uuid is not None or done.count or done.running:
+            self._writes.record("tasks.cancelled", caller, what, app=caller.app)
         return done
 
-    def _ask_leaders(
-        self, request: CancelRequest, caller: Caller, timeout_s: float
-    ) -> tuple[Mapping[Broker, Cancelled], list[Cancelled]]:
-        """Return the result of each broker that has one, and a warning for each other broker."""
-        apps = request.wanted.apps
-        brokers = [
+    def _end_of(self, uuid: str, request: CancelRequest) -> str | None:
+        """Return the state of a task that has ended while its cancel was under way."""
+        seen = self._task_reports.sighting(uuid)
+        if seen is None or not is_of_apps(seen, request.wanted.apps):
+            return None
+        return seen.state if seen.state in _ENDS and not self._will_run_again(seen) else None
+
+    def brokers_of(self, apps: Collection[str] | None) -> list[Broker]:
+        return [
             plan.broker
             for plan in broker_plans(self._context)
             if apps is None or not plan.tasks.keys().isdisjoint(apps)
         ]
+
+    def _ask_leaders(
+        self, request: CancelRequest, caller: Caller, timeout_s: float
+    ) -> list[Cancelled]:
+        """Return the result of each broker that has one, and a warning for each other broker."""
+        brokers = self.brokers_of(request.wanted.apps)
 
         def ask(broker: Broker) -> Cancelled:
             return self._leaders.ask(
@@ -242,7 +256,7 @@ class TaskCancelling(UseCases):
                 error = results.errors.get(broker)
                 why = "took too long." if error is None else f"failed. {error.detail}"
                 failures.append(shortfall(f"The cancel on {broker.masked_url} {why}"))
-        return results, failures
+        return [*results.values(), *failures]
 
     @remote(writes=True, is_idempotent=True)
     def cancel_on_broker_here(
@@ -250,7 +264,7 @@ class TaskCancelling(UseCases):
     ) -> Cancelled:
         """Cancel the tasks on one broker, or count them."""
         require(caller, Role.OPERATOR, "cancel tasks")
-        unloaded = self._learn_queues(request, timeout_s)
+        unloaded = self.learn_queues(request, timeout_s)
         plans = broker_plans(self._context)
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
@@ -275,7 +289,7 @@ class TaskCancelling(UseCases):
             raise Conflict("The branch no longer knows which tasks were counted. Count them again.")
         return run.run(timeout_s, only=self._selections[key])
 
-    def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
+    def learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
         """Wait for applications that are not loaded yet; they name their brokers and queues."""
         apps = [
             app
@@ -311,11 +325,11 @@ class TaskCancelling(UseCases):
         reached = [self._revoke(broker, uuids, terminate) for broker in ways]
         if all(reached):
             if warning := self._store_at(plan.broker):
-                return combined([kept, remark(warning)])
+                return combined([kept, shortfall(warning)])
             return kept
         url = plan.broker.masked_url
         warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."
-        return combined([kept, Cancelled(unreached=(url,), warnings=(warning,))])
+        return combined([kept, replace(shortfall(warning), unreached=(url,))])
 
     def _keep(self, uuids: Sequence[str], at: float, caller: Caller) -> Cancelled:
         """Store ids on all branches, this one first, so that others can fetch them later."""
@@ -334,7 +348,7 @@ class TaskCancelling(UseCases):
             missing |= set(others) - kept.keys()
         if not missing:
             return Cancelled()
-        return remark(
+        return shortfall(
             f"These branches did not store the cancel: {listed(sorted(missing))}. They fetch "
             "cancels once a minute; until then, a worker that starts there may run the tasks."
         )
@@ -433,17 +447,6 @@ class TaskCancelling(UseCases):
 def _check_id(parameter: str, uuid: str) -> None:
     if not is_task_id(uuid):
         raise InvalidRequest.of(parameter, f"must be 1 to {TASK_ID_CHARS_MAX} characters")
-
-
-def _unsearched(results: Mapping[Broker, Cancelled]) -> Cancelled:
-    """Count a task whose id was cancelled although it was not found."""
-    # Searching for one id would flag every message of those queues as redelivered.
-    kinds = {broker.kind.name for broker, part in results.items() if part.unread}
-    warning = (
-        f"{' and '.join(sorted(kinds))}'s queues were not searched for this id. Workers "
-        "discard its task, or the tasks of its group, when they receive them."
-    )
-    return Cancelled(count=1, warnings=(warning,))
 
 
 def _in_calls(uuids: Sequence[str]) -> Iterator[tuple[str, ...]]:

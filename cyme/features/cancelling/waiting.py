@@ -6,7 +6,7 @@ Tasks wait in queues, and in the *lines* of limits.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from typing import Final
 
@@ -97,7 +97,8 @@ class WaitingTasks:
 
     @property
     def _may_take(self) -> bool:
-        return not self.request.dry_run and self.request.uuid is None
+        request = self.request
+        return request.uuid is None and (request.may_take or not request.dry_run)
 
     def _read_queues(self, search: CancelSearch, passes: ExitStack, deadline: float) -> None:
         named = self.request.wanted.queues or ()
@@ -150,6 +151,15 @@ class WaitingTasks:
         return {line: queue for line, queue in lines.items() if self.includes(queue)}
 
     # --- what stays unread -----------------------------------------------------------------------
+
+    @property
+    def unread(self) -> Mapping[str, int]:
+        return self._unread
+
+    @property
+    def problems(self) -> list[str]:
+        """Why queues cannot be read, or may have more messages."""
+        return [*self._unreadable.values(), *self._doubts.values()]
 
     def discount(self, queues: Sequence[str]) -> None:
         """Count one unread message less for each entry, because events have named its task."""

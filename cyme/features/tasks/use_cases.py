@@ -48,6 +48,7 @@ from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
+from cyme.peers.late_branches import late_branches, note_late
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
 from cyme.values import replace
@@ -110,6 +111,7 @@ class TaskReports(UseCases):
             wanted=wanted,
             limit=wanted.limit,
         )
+        note_late(branch for branch, part in parts.items() if part.is_late)
         merged = task_list(parts.values(), wanted)
         is_one_file = len(parts) == 1 and not self._telemetry.copies.has_several_volumes()
         is_newest = wanted == TaskFilter(limit=wanted.limit)
@@ -258,7 +260,10 @@ class TaskReports(UseCases):
         return sorted(unrecorded)
 
     def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
-        """Yield the matching tasks, the newest first, up to the filter's limit."""
+        """Yield the matching tasks, the newest first, up to the filter's limit.
+
+        A slow branch is asked once more. After that, ``late_branches`` names it.
+        """
         if wanted.failure is not None:
             states = wanted.states or (str(TaskState.FAILURE),)
             failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
@@ -266,9 +271,15 @@ class TaskReports(UseCases):
             yield from islice(self.still_open(members), wanted.limit)
             return
         left = min(wanted.limit, SELECTED_MAX)
+        slow: set[BranchId] = set()
         while left > 0:
             some = replace(wanted, limit=min(left, FOUND_AT_A_TIME))
-            page = self.page(some, timeout_s=FIND_S)
+            with late_branches(is_private=True) as late:
+                page = self.page(some, timeout_s=FIND_S)
+            if not late <= slow:  # a page without a branch would skip its tasks, or end the list
+                slow |= late
+                continue
+            note_late(late)
             yield from page.tasks
             if page.cursor is None:
                 return
@@ -316,8 +327,9 @@ class TaskReports(UseCases):
         Finished tasks are known for as long as the history keeps them.
         """
         limit = min(max(0, limit), PAGE_MAX)
-        sightings = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
-        return found_tasks(sightings, is_whole=len(sightings) < limit)
+        matches = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
+        found = found_tasks(matches.tasks, is_whole=len(matches.tasks) < limit)
+        return replace(found, is_late=matches.is_late)
 
     def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
         """Return what the branches know of a task.
@@ -435,7 +447,7 @@ class TaskReports(UseCases):
             task_filter = TaskFilter(names=(name,), states=("SUCCESS",))
             successes = self._telemetry.known.search(
                 task_filter, LOOKED_UP_TASKS_MAX, timeout_s=LOOK_UP_S
-            )
+            ).tasks
             runtimes = [each.runtime_s for each in successes if each.runtime_s is not None]
             if runtimes:
                 runtimes_by_name[name] = RunTimes.of(runtimes).typical_s

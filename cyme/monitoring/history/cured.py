@@ -27,6 +27,7 @@ from cyme.monitoring.listing.filters import (
     bounds_of,
     matcher,
 )
+from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import first_position, moment_at, position_of
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
@@ -68,10 +69,10 @@ ORDER BY failed_at DESC
 """
 
 
-def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list[TaskSighting]:
+def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matches:
     """Return at most ``limit`` matching tasks, the newest first. Raises like any search."""
     with reading(path, timeout_s) as db:
-        return list(islice(_matching(db, wanted), limit))
+        return Matches(list(islice(_matching(db, wanted), limit)))
 
 
 def count(path: Path, wanted: TaskFilter, timeout_s: float) -> TaskCount:

@@ -28,7 +28,7 @@ from cyme.monitoring.history import (
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.listing.filters import CURED, TaskCount, TaskFilter
-from cyme.monitoring.listing.merging import lacks_beginning, latest_by_id
+from cyme.monitoring.listing.merging import Matches, lacks_beginning, latest_by_id
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Series
@@ -51,13 +51,15 @@ class HistoryQueries:
         self._history = history
         self._read = history.read_volumes
 
-    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
+    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> Matches:
         """Return the matching written tasks, the newest first; none if the file is unreadable."""
         read = cured.search if wanted.states == (CURED,) else search.search
-        parts, _ = self._read(read, wanted, limit, timeout_s=timeout_s)
+        parts, is_whole = self._read(read, wanted, limit, timeout_s=timeout_s)
+        is_late = any(each.is_late for each in parts) or (not is_whole and self._history.is_well)
         if len(parts) == 1:
-            return parts[0]
-        return nlargest(limit, chain(*parts), lambda task: position_of(task.at, task.uuid))
+            return Matches(parts[0].tasks, is_late)
+        tasks = chain.from_iterable(each.tasks for each in parts)
+        return Matches(nlargest(limit, tasks, lambda it: position_of(it.at, it.uuid)), is_late)
 
     def first(
         self, wanted: TaskFilter, by: TaskOrder, limit: int, *, timeout_s: float

@@ -33,6 +33,7 @@ from cyme.monitoring.listing.filters import (
     is_number_in_arguments,
     is_on_worker,
 )
+from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
@@ -134,7 +135,7 @@ def find_with_oldest(
     return sightings, float("inf") if oldest is None else moment_at(oldest)
 
 
-def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list[TaskSighting]:
+def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matches:
     """Return at most ``limit`` matching tasks, the newest first.
 
     Raises:
@@ -145,16 +146,17 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
         db.execute("BEGIN")  # the writer moves tasks into the index of words meanwhile
         finder = _Search(db, wanted, limit)
         positions = finder.positions()
+        is_in_time = True
         if wanted.text:
             _limit_time(db, began + timeout_s * _TEXTS_PART)
-            positions, _ = finder.with_texts(positions)
+            positions, is_in_time = finder.with_texts(positions)
             _limit_time(db, began + timeout_s)
         rows = db.execute(
             f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
             (json.dumps(positions),),
         )
-        return [sighting(row) for row in rows]
+        return Matches([sighting(row) for row in rows], is_late=not is_in_time)
 
 
 def tied(

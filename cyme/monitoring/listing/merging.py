@@ -39,16 +39,25 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
 
 
+class Matches(Struct, frozen=True):
+    """The result of a search. If it ``is_late``, its time ran out, and it may lack any task."""
+
+    tasks: list[TaskSighting]
+    is_late: bool = False
+
+
 class FoundTasks(Struct, frozen=True, kw_only=True):
     """The search result of one branch.
 
     Attributes:
         packed: The tasks, the newest first. They are packed because the general codec of calls
             would block the event loop on so many tasks.
+        is_late: As in ``Matches``.
     """
 
     packed: bytes
     is_whole: bool
+    is_late: bool = False
 
 
 class TaskList(Struct, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from cyme.monitoring.collector import Collecting
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter, WorkerLocation, matcher
-from cyme.monitoring.listing.merging import completed, is_outdated, lacks_beginning
+from cyme.monitoring.listing.merging import Matches, completed, is_outdated, lacks_beginning
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.seen_task import SeenTask
@@ -51,7 +51,7 @@ class KnownTasks:
         self._locate = locate
         self._sighting = sighting
 
-    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
+    def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> Matches:
         """Return the matching tasks that this branch knows, the newest first."""
         in_memory = self._newer_than_written()
         matches = matcher(wanted, self._locate)
@@ -59,7 +59,8 @@ class KnownTasks:
         others = (task for task in in_memory.values() if task.uuid not in joined)
         latest = map(self._sighting, nlargest(limit, filter(matches, others), _position))
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
-        return nlargest(limit, [*latest, *filter(matches, joined.values()), *written], _position)
+        tasks = [*latest, *filter(matches, joined.values()), *written.tasks]
+        return Matches(nlargest(limit, tasks, _position), written.is_late)
 
     def first(
         self, wanted: TaskFilter, order: TaskOrder, limit: int, *, timeout_s: float
@@ -153,17 +154,19 @@ class KnownTasks:
 
     def _written(
         self, wanted: TaskFilter, limit: int, outdated_ids: Set[str], *, timeout_s: float
-    ) -> list[TaskSighting]:
+    ) -> Matches:
         """Return the written tasks, except those in ``outdated_ids``, whose rows are outdated."""
         sightings: list[TaskSighting] = []
         deadline = self._clock.monotonic() + timeout_s
         while True:
             written = self._queries.search(wanted, limit, timeout_s=timeout_s)
-            sightings += [task for task in written if task.uuid not in outdated_ids]
+            sightings += [task for task in written.tasks if task.uuid not in outdated_ids]
+            if written.is_late or len(written.tasks) < limit or len(sightings) >= limit:
+                return Matches(sightings, written.is_late)
             timeout_s = deadline - self._clock.monotonic()
-            if len(written) < limit or len(sightings) >= limit or timeout_s <= 0:
-                return sightings
-            last = written[-1]
+            if timeout_s <= 0:
+                return Matches(sightings, is_late=True)
+            last = written.tasks[-1]
             wanted = replace(wanted, cursor=position_of(last.at, last.uuid))
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:

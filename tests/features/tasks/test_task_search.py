@@ -133,7 +133,7 @@ def test_a_search_through_much_that_is_out_of_date_ends_in_time(town, monkeypatc
         return search(wanted, limit, timeout_s=timeout_s)
 
     monkeypatch.setattr(telemetry.queries, "search", search_slowly)
-    assert telemetry.known.search(TaskFilter(states=("SUCCESS",)), 1, timeout_s=3.0) == []
+    assert telemetry.known.search(TaskFilter(states=("SUCCESS",)), 1, timeout_s=3.0).is_late
     assert asked == [3.0, 2.0, 1.0]
 
 

@@ -20,7 +20,7 @@ def failure(number, **more):
 
 
 def kept(history):
-    return search.search(history.path, TaskFilter(), 100_000, 30.0)
+    return search.search(history.path, TaskFilter(), 100_000, 30.0).tasks
 
 
 def used(history):

@@ -27,7 +27,7 @@ def test_only_a_success_after_an_exception_is_found_with_that_exception(tmp_path
     history.write(rows, NOW, first=lambda db: attempts.write(db, retries))
 
     def found(**more):
-        tasks = cured.search(history.path, TaskFilter(states=(CURED,), **more), 10, 60.0)
+        tasks = cured.search(history.path, TaskFilter(states=(CURED,), **more), 10, 60.0).tasks
         return [(each.uuid, each.state, each.exception, each.place) for each in tasks]
 
     first = rows[0].uuid, "SUCCESS", "DoesNotExist()", "shop.py:3 in confirm"
@@ -58,7 +58,7 @@ def test_a_failure_that_was_sent_again_stays_at_its_time_with_its_error(tmp_path
     history.write(rows, NOW, first=lambda db: attempts.write(db, earlier))
 
     def found(limit=10, **more):
-        return cured.search(history.path, TaskFilter(states=(CURED,), **more), limit, 60.0)
+        return cured.search(history.path, TaskFilter(states=(CURED,), **more), limit, 60.0).tasks
 
     retried, *again = found()
     assert (retried.uuid, retried.exception) == (rows[5].uuid, "Slow()")

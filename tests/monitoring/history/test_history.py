@@ -46,7 +46,7 @@ class Recorder:
         self.history.note(self.recents.take(event), event)
 
     def listed(self):
-        found = self.queries.search(TaskFilter(), 100, timeout_s=5.0)
+        found = self.queries.search(TaskFilter(), 100, timeout_s=5.0).tasks
         return {task.uuid: task.state for task in found}
 
     def unwritten(self):

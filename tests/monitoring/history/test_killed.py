@@ -24,6 +24,6 @@ def test_what_was_written_outlives_a_kill(tmp_path):
         writing.send_signal(signal.SIGKILL)
         written += [int(line) for line in writing.stdout]
     writer(tmp_path).write([task(0, name="later")], NOW)
-    kept = search.search(tmp_path / "tasks.sqlite", TaskFilter(), 10_000_000, 5.0)
+    kept = search.search(tmp_path / "tasks.sqlite", TaskFilter(), 10_000_000, 5.0).tasks
     assert len(kept) >= written[-1]
     assert kept[-1].name == "later"

@@ -48,4 +48,4 @@ def test_a_short_list_is_the_beginning_of_the_whole(path):
 def test_the_filters_apply(path):
     assert first(path, 2, hidden=("slow",), until=NOW + 4) == [3, 2]
     assert first(path, 9, text="oserror") == [3]
-    assert len(search.search(path, TaskFilter(hidden=("shop.add",)), 9, 60.0)) == 1
+    assert len(search.search(path, TaskFilter(hidden=("shop.add",)), 9, 60.0).tasks) == 1

@@ -121,7 +121,7 @@ def test_the_vocabulary_has_no_numbers_and_knows_a_missing_word(history):
 def test_a_task_that_matches_by_its_name_and_its_id_is_found_once(history, monkeypatch):
     monkeypatch.setattr(search, "NEWEST_READ", 0)
     history.write([task(1, name="add"), task(2, name="add", uuid="add"), task(3, name="x")], NOW)
-    found = search.search(history.path, TaskFilter(text="add"), 2, 5)
+    found = search.search(history.path, TaskFilter(text="add"), 2, 5).tasks
     assert [each.uuid for each in found] == ["add", UUID]
 
 

@@ -22,7 +22,7 @@ LOCATIONS = {
 
 
 def found(path, limit=50, **wanted):
-    return search.search(path / "tasks.sqlite", TaskFilter(**wanted), limit, 5.0)
+    return search.search(path / "tasks.sqlite", TaskFilter(**wanted), limit, 5.0).tasks
 
 
 def test_a_task_is_found_as_it_was_written(tmp_path):
@@ -163,7 +163,7 @@ def test_a_task_is_scheduled_until_its_eta(tmp_path):
     counts = search.counts(history.path, list(filters.values()), [task(3).uuid], 5.0)
     found = {state: it.count for state, it in zip(filters, counts, strict=True) if it.count}
     assert found == {"RECEIVED": 2, "SCHEDULED": 1, "REVOKED": 1}
-    assert search.search(history.path, filters["SCHEDULED"], 10, 5.0) == tasks[:1]
+    assert search.search(history.path, filters["SCHEDULED"], 10, 5.0).tasks == tasks[:1]
 
 
 @pytest.mark.parametrize(

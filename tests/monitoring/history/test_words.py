@@ -46,7 +46,7 @@ def order(number, **more):
 
 def found(history, text, limit=50, **more):
     wanted = TaskFilter(text=text, in_arguments=True, **more)
-    return search.search(history.path, wanted, limit, 30.0)
+    return search.search(history.path, wanted, limit, 30.0).tasks
 
 
 def rows(history, query):
@@ -86,7 +86,7 @@ def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
             expected = [it for it in latest.values() if matches(replace(it, uuid="x"))]
             expected = [it.uuid for it in sorted(expected, key=lambda it: -it.at)]
             for limit in (3, 500):
-                listed = search.search(history.path, wanted, limit, 30.0)
+                listed = search.search(history.path, wanted, limit, 30.0).tasks
                 assert [it.uuid for it in listed] == expected[:limit], wanted
             assert search.counts(history.path, [wanted], (), 30.0) == [TaskCount(len(expected))]
     assert rows(history, "PRAGMA integrity_check") == [("ok",)]
@@ -95,7 +95,7 @@ def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
 def test_a_search_without_arguments_finds_any_part_of_an_exception(tmp_path):
     history = writer(tmp_path)
     history.write([task(1, exception="HTTPError(503)"), task(2, args="(50,)")], NOW)
-    listed = search.search(history.path, TaskFilter(text="50"), 10, 30.0)
+    listed = search.search(history.path, TaskFilter(text="50"), 10, 30.0).tasks
     assert [each.exception for each in listed] == ["HTTPError(503)"]
 
 
@@ -138,7 +138,7 @@ def test_a_short_id_finds_its_tasks(tmp_path, monkeypatch, newest, text, more, n
     history = writer(tmp_path)
     history.write([*(task(n, uuid=ids[n]) for n in ids), *map(task, range(5, 12))], NOW)
     wanted = replace(TaskFilter(text=text, in_arguments=True), **more)
-    listed = search.search(history.path, wanted, 10, 30.0)
+    listed = search.search(history.path, wanted, 10, 30.0).tasks
     assert [each.uuid for each in listed] == [ids[each] for each in numbers]
 
 
@@ -146,7 +146,7 @@ def test_the_tasks_whose_arguments_have_gaps_are_found_by_an_index(tmp_path):
     cut = task(1, kwargs="{'a': [...]}")
     history = writer(tmp_path)
     history.write([cut, order(2), task(3, result="'...'")], NOW)
-    assert search.search(history.path, TaskFilter(has_gap=True), 10, 30.0) == [cut]
+    assert search.search(history.path, TaskFilter(has_gap=True), 10, 30.0).tasks == [cut]
     query = f"SELECT position FROM tasks WHERE {words.WITH_GAP} AND position < 9 ORDER BY 1 DESC"
     assert "with_gap" in str(rows(history, f"EXPLAIN QUERY PLAN {query}"))
 

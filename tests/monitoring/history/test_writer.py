@@ -54,7 +54,7 @@ CREATE TABLE depths (
 
 
 def kept(path):
-    return search.search(path / "tasks.sqlite", TaskFilter(), 10_000, 5.0)
+    return search.search(path / "tasks.sqlite", TaskFilter(), 10_000, 5.0).tasks
 
 
 def test_what_is_known_later_replaces_what_was_known_before(tmp_path):

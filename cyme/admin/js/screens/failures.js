@@ -149,7 +149,7 @@ class FailureList {
   }
 
   async #retry(failure) {
-    const filters = { ...this.filters, failure, arguments: true, deep: true, ...this.period.query() };
+    const filters = { ...this.filters, failure, arguments: true, ...this.period.query() };
     await retryMany(this.context, filters, this.period.words);
     await this.look();
   }

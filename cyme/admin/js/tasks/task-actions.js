@@ -2,7 +2,7 @@
 
    await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
    await retryTask(context, task)              -> true if it was sent again
-   await cancelTask(context, task)             -> true if it was cancelled
+   await cancelTask(context, task)             -> true if the branch was asked
    await showStack(context, task)              -> true if the user ended it; without a uuid, of task.instance */
 
 import { appNames } from "../apps/app-names.js";
@@ -10,6 +10,7 @@ import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { fill, h } from "../dom.js";
 import { code, failed } from "../parts.js";
 import { argumentFields, readArguments, taskField } from "./task-fields.js";
+import { CANCEL_TIMEOUT_MS, reportCancel } from "./task-cancels.js";
 import { toast } from "../toast.js";
 import { waiting } from "../widgets/waiting.js";
 
@@ -97,9 +98,7 @@ export async function cancelTask(/** @type {Context} */ { api }, /** @type {Task
 async function cancel(/** @type {Api} */ api, /** @type {TaskRow} */ task) {
   const path = api.path("cluster", "tasks", task.uuid, "cancel");
   const query = { app: (task.instance && task.app) || "", terminate: task.state === "STARTED" || "" };
-  const { count, warnings = [] } = await api.post(path, { query });
-  const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
-  toast(outcome, warnings.length ? { kind: "warn", detail: warnings.join(" "), timeoutMs: 0 } : {});
+  reportCancel(nameOf(task), await api.post(path, { query, timeoutMs: CANCEL_TIMEOUT_MS }));
   return true;
 }
 

@@ -33,23 +33,30 @@ export function inQueuesNotice(/** @type {Context} */ { href }, /** @type {Schem
   });
 }
 
-/** Offers to search the messages. The dry run of a cancel does that, and changes nothing. */
+/** Offers to search the messages. */
 export function unsearchedQueues(
   /** @type {Context} */ { api, session },
   /** @type {string} */ note,
   /** @type {Record<string, string>} */ { q, app, queue, name },
 ) {
   const found = h("div", { role: "status" });
-  const search = async () => {
-    const query = { q, app, queue, name, deep: true, dry_run: true };
-    const waiting = await api.post(api.path("cluster", "tasks", "cancel"), { query });
-    const unread = waiting.unread ? ` ${plural(waiting.unread, "message was", "messages were")} not read.` : "";
-    const words = `${plural(waiting.count, "waiting task matches", "waiting tasks match")}.${unread}`;
-    fill(found, h("p", {}, words), takenTasks(waiting.tasks, waiting.count));
+  const search = async (redelivers = false) => {
+    const path = api.path("cluster", "tasks", "waiting");
+    const options = { query: { q, app, queue, name } };
+    const waiting = await (redelivers ? api.post(path, options) : api.get(path, options));
+    const matches = plural(waiting.count, "waiting task matches", "waiting tasks match");
+    const mayPeek = waiting.needs_peek && session.may("operator");
+    fill(
+      found,
+      h("p", {}, [`${matches}.`, ...waiting.notes].join(" ")),
+      takenTasks(waiting.tasks, waiting.count),
+      mayPeek && h("p", {}, "RabbitMQ marks a message that is read as redelivered."),
+      mayPeek && button("Read the messages", { small: true, run: () => search(true) }),
+    );
   };
   return notice({
     kind: "info",
     body: [h("p", {}, note), found],
-    actions: session.may("operator") ? [button("Search the waiting tasks", { small: true, run: search })] : [],
+    actions: [button("Search the waiting tasks", { small: true, run: () => search() })],
   });
 }

@@ -410,12 +410,10 @@ class TaskList {
     if (!this.isPaused) this.#toggle();
     this.looking?.abort();
     this.looking = new AbortController();
-    this.#show(
-      this.rows,
-      await this.context.api.request("GET", /** @type {"/cluster/tasks/"} */ (this.next), {
-        signal: this.looking.signal,
-      }),
-    );
+    const { signal } = this.looking;
+    const page = await this.context.api.request("GET", /** @type {"/cluster/tasks/"} */ (this.next), { signal });
+    // A page that a slow branch has left empty is no end of the list, so the button stays.
+    if (page.data.length || !page.headers.has("Cyme-Missing-Branches")) this.#show(this.rows, page);
   }
 
   async #lookAtHours() {
