@@ -127,3 +127,39 @@ def test_a_search_offers_the_waiting_tasks_and_a_cancel_lists_them(branch, open_
     press(page, "Cancel waiting tasks")
     listed = dialog(page, "Cancel 1 task").get_by_role("listitem")
     expect(listed).to_have_text([re.compile("shop.charge .*52002")], timeout=WORKER_MS)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(240)
+def test_a_cancel_and_an_export_report_their_outcomes(branch, open_page):
+    charge_all(branch, 1, 3, 3)
+    uuid = branch.get("/cluster/tasks/?name=shop.charge")[0]["uuid"]
+    page = open_page(branch, f"/admin/tasks?q={uuid[:8]}&name=shop.charge")
+    expect(page.get_by_text("1 task, newest first")).to_be_visible(timeout=WORKER_MS)
+
+    page.evaluate(
+        """async () => {
+            const base = document.querySelector("script[type=module]").src;
+            const { api } = await import(new URL("./api.js", base));
+            const { cancelTask } = await import(new URL("./tasks/task-actions.js", base));
+            void cancelTask({ api }, { uuid: "never-sent", state: "PENDING" });
+        }"""
+    )
+    press(dialog(page, "Cancel never-sent"), "Cancel the task")
+    told(page, "never-sent was not found")
+
+    page = open_page(branch, "/admin/tasks?name=shop.charge")
+    slow = [True, True]
+
+    def answer(route):
+        if slow and slow.pop():
+            route.fulfill(json=[], headers={"Cyme-Missing-Branches": "branch1"})
+        else:
+            route.continue_()
+
+    page.route(re.compile(r"/cluster/tasks/\?.*limit=500"), answer)
+    for outcome in ("3 tasks exported", "The file lacks 3 tasks"):
+        press(page, "Export")
+        press(dialog(page, "Export tasks"), "CSV")
+        told(page, outcome)
+        slow += [True] * 9

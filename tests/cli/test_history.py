@@ -34,7 +34,7 @@ def test_an_answer_names_a_branch_that_was_too_slow(branch, cli):
     branch.clock.advance(600)
     stub(branch.service.telemetry.queries, "search", side_effect=Unavailable("It is busy."))
     assert cli("get tasks").err.count("The branch branch1 did not answer in time") == 1
-    assert json.loads(cli("get failures -o json").out)["missing_branches"] == ["branch1"]
+    assert json.loads(cli("get failures -o json", code=8).out)["missing_branches"] == ["branch1"]
     headers = branch.client.get("/cluster/tasks/").headers
     assert headers["Cyme-Missing-Branches"] == "branch1"
     assert headers["Cyme-Missing-Periods"].endswith(";branch-away")
@@ -47,6 +47,17 @@ def test_the_audit_record_shows_who_did_what(branch, cli):
         row = cli("get audit --by anna --kind change").lines[1].split()
         assert row[2:9] == ["anna", "127.0.0.1", "change", "done", "1", "PUT", "/shop/"]
         assert "no such entries" in cli("get audit --by otto").err
+    finally:
+        branch.service.audit.stop(5.0)
+
+
+def test_an_export_of_the_audit_record_has_more_than_a_list(branch, cli, monkeypatch):
+    monkeypatch.setattr("cyme.cli.reading.history._ENTRIES", 1)
+    branch.service.audit.start()
+    try:
+        for name in ("one", "two"):
+            cli(f"create app {name}")
+        assert len(cli("get audit --kind change -o jsonl").lines) == 2
     finally:
         branch.service.audit.stop(5.0)
 

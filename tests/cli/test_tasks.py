@@ -140,6 +140,22 @@ def test_a_retry_lists_its_tasks_and_a_search_names_those_that_are_cut(cli, bran
     assert "[[[" not in listed.text
 
 
+def test_a_list_searches_the_waiting_tasks(cli, branch, failed):
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    branch.browser.tasks = [
+        OpenTask("d", "ship", "orders", unmasked=Unmasked("()", "{'order': 4711, 'jwt': 'x'}")),
+        OpenTask("e", "ship", "orders", unmasked=Unmasked("()", "{'order': 47110}")),
+    ]
+    _, row = cli("get tasks --waiting -q 4711").out.splitlines()
+    assert (row.split()[:3], "********" in row) == (["d", "ship", "orders"], True)
+    assert "lacks 1 more waiting task" in cli("get tasks --waiting --limit 1").err
+    assert "takes only" in cli("get tasks --waiting --since 1h", code=2).err
+    assert branch.closed.get("/cluster/tasks/waiting/", headers=VIEWER).status_code == 403
+    branch.browser.must_take = True
+    assert "Not read: 2 messages" in cli("get tasks --waiting -o csv", code=Exit.PARTLY).err
+    assert len(cli("get tasks --waiting --redeliver -o jsonl").out.splitlines()) == 2
+
+
 def test_cancels_tasks(cli, branch, failed):
     branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
     assert cli("cancel -a foo --dry-run").out == (
@@ -151,7 +167,7 @@ def test_cancels_tasks(cli, branch, failed):
     assert json.loads(cli("cancel --all -o json").out)["count"] == 1
     warning = cli("cancel --all --terminate", code=8).err
     assert "Not ended: 1 task on w1@branch1. The worker does not answer. It may be stop" in warning
-    assert "No waiting task was found" in cli("cancel unknown").err
+    assert "No task unknown was found" in cli("cancel unknown").err
     assert "has already ended" in cli("cancel a elsewhere --terminate", code=8).err
 
 

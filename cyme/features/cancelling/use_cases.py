@@ -214,7 +214,7 @@ class TaskCancelling(UseCases):
             done = with_outcome(done, None if is_found else self._end_of(request.uuid, request))
             what = f"task {request.uuid} cancelled"
             if not done.count:
-                what = f"cancel of task {request.uuid} stored: {done.outcome}"
+                what = f"cancel of task {request.uuid} ({done.outcome}) stored"
         if request.uuid is not None or done.count or done.running:
             self._writes.record("tasks.cancelled", caller, what, app=caller.app)
         return done

@@ -5,6 +5,7 @@ import pytest
 from cyme.cli.exits import Exit
 from cyme.client import Client
 from cyme.client.replies.tasks import CancelledInfo, ContinuedInfo, TaskRetryInfo
+from cyme.features.cancelling.report import Outcome
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 
@@ -50,14 +51,16 @@ def test_a_workflow_with_an_unsent_task_does_not_continue(cli, answer):
 @pytest.mark.parametrize(
     ("outcome", "option", "text"),
     [
-        ({"count": 1}, "", "The task t1 is cancelled."),
-        ({"count": 1, "terminated": 1}, "--terminate", "The task t1 is ended."),
-        ({"count": 3}, "", "Group t1: 3 tasks are cancelled."),
-        ({"running": 1}, "", "The task t1 has started and keeps running"),
-        ({"running": 1}, "--terminate", "The task t1 is not known to have ended."),
-        ({"missed": 1}, "", "The task t1 was not cancelled."),
-        ({"out_of_reach": 1}, "", "The task t1 may still run."),
-        ({}, "", "No waiting task was found for t1."),
+        ({"outcome": "waiting"}, "", "The task t1 is cancelled. It has not started"),
+        ({"outcome": "discarded"}, "", "The task t1 is cancelled. Its worker has discarded it."),
+        ({"outcome": "terminated"}, "--terminate", "The task t1 is ended."),
+        ({"outcome": "group", "count": 3}, "", "Group t1: 3 tasks are cancelled."),
+        ({"outcome": "running"}, "", "The task t1 has started and keeps running"),
+        ({"outcome": "running"}, "--terminate", "The task t1 is not known to have ended."),
+        ({"outcome": "ended"}, "", "The task t1 was not cancelled"),
+        ({"outcome": "uncertain"}, "", "The task t1 may still run."),
+        ({"outcome": "not-found"}, "", "No task t1 was found"),
+        ({"count": 1}, "", "t1: 1 task is cancelled."),  # from a branch of 0.7
     ],
 )
 def test_a_cancel_by_id_reports_what_became_of_the_task(cli, answer, outcome, option, text):
@@ -65,6 +68,12 @@ def test_a_cancel_by_id_reports_what_became_of_the_task(cli, answer, outcome, op
     assert cli(f"cancel t1 {option}").err.startswith(text)
 
 
+@pytest.mark.parametrize("outcome", [each for each in Outcome if each is not Outcome.GROUP])
+def test_each_outcome_has_its_own_sentence(cli, answer, outcome):
+    answer(Client, "cancel", cancelled(outcome=outcome.value))
+    assert "0 tasks" not in cli("cancel t1").err
+
+
 def test_an_empty_app_does_not_matter_for_tasks_that_are_named(cli, answer):
-    answer(Client, "cancel", cancelled(count=1))
+    answer(Client, "cancel", cancelled(outcome="waiting"))
     assert "The task t1 is cancelled." in cli("cancel t1 -a ''").err

@@ -244,5 +244,5 @@ def test_rabbitmq_is_not_searched_for_one_id(town):
     browser = town["b2"].browser
     browser.must_take, browser.tasks = True, list(mails("a", "b"))
     done = town["b1"].operator.task_cancelling.cancel("a")
-    assert (done.count, browser.taken, cancelled(town)) == (1, 0, {"a"})
-    assert "were not searched" in done.warnings[0]
+    assert (done.count, browser.taken, cancelled(town)) == (0, 0, {"a"})
+    assert (done.outcome, done.is_complete) == ("not-searched", True)

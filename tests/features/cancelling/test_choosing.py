@@ -6,7 +6,7 @@ import pytest
 
 from cyme.errors import Forbidden
 from cyme.features.cancelling.search import CancelRequest
-from cyme.models.open_tasks import Holdings, OpenTask
+from cyme.models.open_tasks import Holdings
 from cyme.models.records import Broker
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -119,17 +119,6 @@ def test_an_application_that_does_not_load_does_not_concern_the_cancel_of_anothe
     town["b1"].admin.apps.put("broken", {"celery_app": "missing"})
     town.gossip()
     assert cancel(town, apps=("shop",)).warnings == ()
-
-
-def test_only_the_brokers_with_unread_queues_are_named_as_unsearched(town):
-    town["b1"].admin.apps.put("bank", {"broker": Broker("amqp://127.0.0.1/bank")})
-    town["b1"].declare("payments", app="bank")
-    town.gossip()
-    for house in town:
-        house.browser.must_take = True
-        house.browser.tasks = [OpenTask("x", "bank.pay", "payments")]
-    done = town["b1"].operator.task_cancelling.cancel("a")
-    assert any(each.startswith("RabbitMQ's queues were not searched") for each in done.warnings)
 
 
 def test_the_messages_go_back_only_after_the_workers_were_told(town):

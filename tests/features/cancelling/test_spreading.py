@@ -6,7 +6,7 @@ import pytest
 
 from cyme.errors import Conflict, InvalidRequest, Unavailable
 from cyme.features.cancelling import use_cases
-from cyme.features.cancelling.report import Cancelled, remark
+from cyme.features.cancelling.report import Cancelled, shortfall
 from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.search import CancelRequest
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
@@ -123,20 +123,24 @@ def test_a_filter_that_no_open_task_can_match_asks_no_broker(cancelling, search)
     assert search.requests == []
 
 
-@pytest.mark.parametrize("found", ["count", "running", "out_of_reach"])
-def test_a_task_that_was_found_needs_no_word_about_unread_queues(house, cancelling, search, found):
+@pytest.mark.parametrize(("found", "outcome"), [("count", "waiting"), ("running", "running")])
+def test_unread_queues_do_not_matter_for_a_task_that_was_found(
+    house, cancelling, search, found, outcome
+):
     report(house, "PENDING")
     search.result = Cancelled(unread=5, **{found: 1})
-    assert cancelling.cancel("a") == search.result
+    assert cancelling.cancel("a").outcome == outcome
 
 
 def test_a_cancel_is_recorded_if_it_names_or_finds_a_task(house, cancelling, search):
     for search.result in (Cancelled(count=2), Cancelled(unread=1), Cancelled(running=1)):
         cancelling.cancel_all(TaskFilter())
     search.result = Cancelled()
-    assert cancelling.cancel("a") == Cancelled()
+    assert cancelling.cancel("a") == Cancelled(outcome="not-found")
     assert [it.reason for it in house.journal.recent(9) if it.kind == "tasks.cancelled"] == [
-        f"{what} cancelled by otto" for what in ("2 tasks", "0 tasks", "task a")
+        "2 tasks cancelled by otto",
+        "0 tasks cancelled by otto",
+        "cancel of task a (not-found) stored by otto",
     ]
 
 
@@ -163,7 +167,7 @@ def test_a_repeated_cancel_lasts_longer_on_all_branches(town, house, cancelling,
 
 def test_the_caller_learns_which_workers_may_not_know_of_a_cancel(house, cancelling, search):
     search.found, house.store_at.return_value = ["a"], "It is not stored."
-    assert cancelling.cancel_all(TaskFilter()) == remark("It is not stored.")
+    assert cancelling.cancel_all(TaskFilter()) == shortfall("It is not stored.")
     house.controls.down.add(BROKER.url)
     done = cancelling.cancel_all(TaskFilter())
     assert (done.unreached, "hush" in repr(done)) == ((BROKER.masked_url,), False)

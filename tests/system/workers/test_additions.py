@@ -100,7 +100,7 @@ def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
 
     with post.stopped():
         waiting = post.send("bundle", "waiting")
-        assert post.cyme(f"cancel {waiting}") == f"The task {waiting} is cancelled."
+        assert post.cyme(f"cancel {waiting}").startswith(f"The task {waiting} is cancelled.")
     taken = post.send("bundle", "taken")
     assert eventually(lambda: post.runs("taken"), 30) == ["taken"]
     eventually(lambda: [each["uuid"] for each in post.tasks("state=REVOKED")] == [waiting], 30)
