@@ -32,6 +32,7 @@ SHARED_WRITES = tuple(
         "mutes",
         "tasks/retry",
         "tasks/cancel",
+        "tasks/waiting",
         "unmanaged-workers",
     )
 )
@@ -164,6 +165,7 @@ def test_parameters_reach_no_other_app(client):
         ("POST", "/shop/commands/", {"command": ["true"], "instance": "payroll-1"}),
         ("POST", "/cluster/tasks/retry/", {"app": ["payroll"]}),
         ("POST", "/cluster/tasks/cancel/", {"app": ["payroll"]}),
+        ("POST", "/cluster/tasks/waiting/", {"app": ["payroll"]}),
         ("GET", "/cluster/why/?subject=payroll.work", None),
         ("POST", "/cluster/mutes/", {"cause": "no-consumer", "app": "payroll"}),
         *(

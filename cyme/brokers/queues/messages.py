@@ -7,13 +7,15 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from cyme.brokers.queues.readers import sent_at
-from cyme.brokers.tasks.kept_arguments import BODY_BYTES_MAX
 from cyme.models.open_tasks import OpenTask
 from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
 from cyme.text.values import CUT, cut
 
 #: A pass reads this many messages, and then lets other greenlets run.
 PAGE: Final = 100
+
+#: Decoding the arguments of a larger body would block the event loop.
+BODY_BYTES_MAX: Final = 1024 * 1024
 
 
 def task_in(

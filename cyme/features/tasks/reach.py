@@ -64,4 +64,4 @@ def note_on_waiting(wanted: TaskFilter, queues: Iterable[QueueVitals]) -> str | 
     if not filled:
         return None
     names = first_few(sorted(filled), most=3)
-    return f"A list does not search the tasks that wait in queues: {names}."
+    return f"This search leaves out the tasks that wait in queues: {names}."

@@ -10,6 +10,7 @@ from cyme.monitoring.history import search, volume_file
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run, Series
 from cyme.monitoring.recent_tasks import RecentTasks
@@ -185,10 +186,21 @@ def test_a_chart_shows_tasks_and_queues_by_minute(recorder):
     ]
 
 
+def test_a_search_that_runs_out_of_time_says_so(recorder, monkeypatch):
+    def interrupted(*_arguments):
+        raise sqlite3.OperationalError("interrupted")
+
+    recorder.hear("succeeded")
+    recorder.history.write()
+    assert not recorder.queries.search(TaskFilter(), 9, timeout_s=5.0).is_late
+    monkeypatch.setattr(search, "search", interrupted)
+    assert recorder.queries.search(TaskFilter(), 9, timeout_s=5.0) == Matches([], is_late=True)
+
+
 def test_without_a_file_nothing_is_kept():
     history = TaskHistory(None, clock=FakeClock(), sighting=lambda task: task.sighting())
     history.start()
-    assert HistoryQueries(history).search(TaskFilter(), 10, timeout_s=1.0) == []
+    assert HistoryQueries(history).search(TaskFilter(), 10, timeout_s=1.0) == Matches([])
     assert HistoryQueries(history).find(["u1"], timeout_s=1.0) == []
     assert not history.is_well
     history.stop(1.0)

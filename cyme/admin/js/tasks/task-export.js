@@ -29,7 +29,7 @@ export function exportTasks(/** @type {Context} */ { api, signal }, /** @type {R
       ? "These are the newest. Choose a shorter period for the others."
       : `No answer came in time from ${[...slow].join(", ")}. Export again.`;
     const detail = `The file lacks ${await lacking(api, query, tasks.length, signal)}. ${why}`;
-    toast(`Only ${exported}`, { kind: "warn", detail, timeoutMs: 0 });
+    toast(exported, { kind: "warn", detail, timeoutMs: 0 });
     return true;
   };
   return openDialog({
