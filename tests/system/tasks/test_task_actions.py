@@ -160,7 +160,8 @@ def test_tasks_are_sent_run_again_and_cancelled(store):
     store.branch.put("/store/instances/w1/", is_enabled=False)
     eventually(lambda: store.branch.instance("store", "w1")["state"] == "stopped", 60)
     waiting = store.send("store.charge", "never")
-    assert store.post(f"/cluster/tasks/{waiting}/cancel/")["count"] == 1
+    outcome = store.post(f"/cluster/tasks/{waiting}/cancel/")["outcome"]
+    assert outcome in {"waiting", "not-searched"}  # the latter on RabbitMQ
     store.branch.put("/store/instances/w1/", is_enabled=True)
     store.becomes(waiting, "REVOKED")
     assert store.runs(waiting) == []
