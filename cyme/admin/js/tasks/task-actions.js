@@ -2,7 +2,7 @@
 
    await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
    await retryTask(context, task)              -> true if it was sent again
-   await cancelTask(context, task)             -> true if the branch was asked
+   await cancelTask(context, task)             -> the branch's reply, false if the user keeps the task
    await showStack(context, task)              -> true if the user ended it; without a uuid, of task.instance */
 
 import { appNames } from "../apps/app-names.js";
@@ -98,8 +98,9 @@ export async function cancelTask(/** @type {Context} */ { api }, /** @type {Task
 async function cancel(/** @type {Api} */ api, /** @type {TaskRow} */ task) {
   const path = api.path("cluster", "tasks", task.uuid, "cancel");
   const query = { app: (task.instance && task.app) || "", terminate: task.state === "STARTED" || "" };
-  reportCancel(nameOf(task), await api.post(path, { query, timeoutMs: CANCEL_TIMEOUT_MS }));
-  return true;
+  const reply = await api.post(path, { query, timeoutMs: CANCEL_TIMEOUT_MS });
+  reportCancel(nameOf(task), reply);
+  return reply;
 }
 
 export function showStack(/** @type {Context} */ { api }, /** @type {TaskRow} */ task) {

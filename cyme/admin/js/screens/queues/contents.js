@@ -110,8 +110,9 @@ class QueueContents {
 
   async #cancel(/** @type {Schema.QueueTaskReply} */ task) {
     const state = task.stage === "running" ? "STARTED" : "PENDING";
-    if (!(await cancelTask(this.context, { uuid: task.uuid, name: task.name, state }))) return;
-    this.removed.add(task.uuid);
+    const reply = await cancelTask(this.context, { uuid: task.uuid, name: task.name, state });
+    if (!reply) return;
+    if (reply.is_complete && !reply.running) this.removed.add(task.uuid);
     await this.refresh();
   }
 
