@@ -34,7 +34,7 @@ from cyme.features.cancelling.search import (
     is_task_id,
     timeless,
 )
-from cyme.features.cancelling.tally import caveats, heard_outcomes, left_out, tally, unlisted_match
+from cyme.features.cancelling.tally import caveats, left_out, tally, unlisted_match
 from cyme.features.cancelling.waiting import WaitingTasks
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.tasks.reach import LISTED_MAX
@@ -46,6 +46,7 @@ from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.running_workers import Presence
 from cyme.models.tasks import TaskState
+from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
@@ -149,7 +150,7 @@ class CancelRun(UseCases):
         if request.uuid is not None and request.uuid not in search.still_waiting:
             matches = unlisted_match(request.uuid, outcomes) | matches
         outcomes = self._await_terminations(matches, outcomes)
-        heard = self._heard_outcomes(matches, outcomes, began_at)
+        heard = self._heard(matches, outcomes, began_at)
         counts = tally(self._request, matches, self._holdings, outcomes, heard)
         ending = (each for each in matches.values() if request.terminate or not each.task.runs)
         counts = replace(counts, tasks=tuple(map(search.described, islice(ending, LISTED_MAX))))
@@ -444,16 +445,16 @@ class CancelRun(UseCases):
             outcomes = outcomes | self._ask_outcomes(ending)
         return outcomes
 
-    def _heard_outcomes(
+    def _heard(
         self, matches: Mapping[str, Match], outcomes: Mapping[str, CancelOutcome], since: float
-    ) -> dict[str, CancelOutcome]:
-        """Return what events show of the waiting tasks at workers that report no outcome."""
-        waiting = [uuid for uuid, each in matches.items() if not each.task.runs]
-        if self._request.dry_run or not waiting or self._nodes.keys() <= outcomes.keys():
-            return {}
+    ) -> list[SeenTask]:
+        """Return the news of the waiting tasks, if the workers' outcomes leave a doubt."""
+        waiting = {uuid for uuid, each in matches.items() if not each.task.runs}
+        confirming = {node for node, each in outcomes.items() if each.ended.isdisjoint(waiting)}
+        if self._request.dry_run or not waiting or self._nodes.keys() <= confirming:
+            return []
         gevent.sleep(EVENT_S)
-        heard = heard_outcomes(map(self._telemetry.known.seen, waiting), since)
-        return {node: each for node, each in heard.items() if node not in outcomes}
+        return [it for it in map(self._telemetry.known.seen, waiting) if it and it.at > since]
 
     def _unlisting(self) -> list[str]:
         return [it for it in self._nodes if self._holdings.get(it, Holdings(unlisted=1)).unlisted]

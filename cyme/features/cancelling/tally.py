@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 
 from cyme.features.cancelling.report import Cancelled, Outcome, combined, remark, shortfall
 from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match
@@ -23,11 +23,11 @@ def tally(
     matches: Mapping[str, Match],
     holdings: Mapping[str, Holdings],
     outcomes: Mapping[str, CancelOutcome],
-    heard: Mapping[str, CancelOutcome],
+    heard: Sequence[SeenTask],
 ) -> Cancelled:
     """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it.
 
-    ``heard`` has the outcomes that events show of the workers that have reported none.
+    ``heard`` has the waiting tasks of which events have told since the cancel began.
     """
     reports: list[Cancelled] = []
     # A task counts as running until a worker that listed it reports another outcome.
@@ -44,9 +44,11 @@ def tally(
         taken = outcome.out_of_reach & {*matches, request.uuid}
         out_of_reach |= taken
         reports += _left_at(node, len(taken), not outcome.with_children.isdisjoint(matches))
-    for node, outcome in heard.items():
-        running |= dict.fromkeys(outcome.running, node)
-        ended |= outcome.ended
+    unreported = [each for each in heard if each.worker not in outcomes]
+    running |= {it.uuid: it.worker for it in unreported if it.state == TaskState.STARTED}
+    ended |= {it.uuid for it in unreported if it.state in {TaskState.SUCCESS, TaskState.FAILURE}}
+    # A worker also reports the run of an earlier message with that id, if it has just begun it.
+    ended -= {each.uuid for each in heard if each.state == TaskState.REVOKED}
 
     waiting = {uuid for uuid, each in matches.items() if not each.task.runs}
     started = len(waiting & running.keys())
@@ -101,23 +103,6 @@ def unlisted_match(uuid: str, outcomes: Mapping[str, CancelOutcome]) -> dict[str
         if uuid in each.running | each.ended | each.ending | each.terminated:
             return {uuid: Match(OpenTask(uuid, "", ""), node)}
     return {}
-
-
-def heard_outcomes(tasks: Iterable[SeenTask | None], since: float) -> dict[str, CancelOutcome]:
-    """Return the tasks that have started or ended after a time, by their workers."""
-    running = defaultdict[str, set[str]](set)
-    ended = defaultdict[str, set[str]](set)
-    for task in tasks:
-        if task is None or task.at <= since:
-            continue  # an earlier message with the same id may have run
-        if task.state == TaskState.STARTED:
-            running[task.worker].add(task.uuid)
-        elif task.state in {TaskState.SUCCESS, TaskState.FAILURE}:
-            ended[task.worker].add(task.uuid)
-    return {
-        node: CancelOutcome(running=frozenset(running[node]), ended=frozenset(ended[node]))
-        for node in {*running, *ended}
-    }
 
 
 def _why_not_ended(

@@ -91,6 +91,14 @@ def test_a_task_that_only_its_last_event_shows_has_that_outcome(scene, kind, exp
     assert cancel(scene) == expected
 
 
+def test_the_run_of_an_earlier_message_with_that_id_is_not_the_outcome(scene):
+    scene.hear("a", "received")
+    scene.holds(task("a"))
+    scene.surveys.cancel_outcomes[W1] = CancelOutcome(ended=A)
+    meanwhile(scene, "revoked")
+    assert cancel(scene) == ("discarded", 1, True)
+
+
 def test_an_id_that_nobody_knows_is_only_remembered(scene):
     assert [cancel(scene), cancel(scene)] == [("not-found", 0, True)] * 2
     assert scene.ids == {"a"}

@@ -235,7 +235,7 @@ def test_a_branch_alone_keeps_its_cancels(scene):
 def test_a_task_that_was_not_ended_has_its_reason(can_terminate, outcomes, words):
     matches = {"a": Match(task("a", runs=True), W1)}
     holdings = {W1: Holdings(can_terminate=can_terminate)}
-    (warning,) = tally(CancelRequest(terminate=True), matches, holdings, outcomes, {}).warnings
+    (warning,) = tally(CancelRequest(terminate=True), matches, holdings, outcomes, []).warnings
     assert words in warning
 
 
