@@ -167,7 +167,7 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     ``tasks`` are the first 50 that a dry run would send. Viewers do not see them. ``recorded`` of
     the tasks without a kept message can be sent ``anew``. Beside the ``matched`` ones, it leaves
     out the ``expected`` errors, and the ``repeated`` failures that were run again already. A retry
-    by id names its ``rerun``, or the earlier one.
+    by id names its ``rerun``, or the earlier one. With ``is_partial``, more tasks may match.
     """
 
     id: str
@@ -196,6 +196,7 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     recorded: int
     anew: bool
     rerun: RerunReply | None
+    is_partial: bool
 
 
 class RetriedReply(Struct, frozen=True):

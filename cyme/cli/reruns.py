@@ -127,12 +127,12 @@ def exit_of(retries: Sequence[TaskRetryInfo]) -> Exit:
     if not all(each.ended_at for each in retries):
         return Exit.OK
     unsent = sum(max(0, it.matched - it.sent - it.succeeded, it.unsure) for it in retries)
-    is_stopped = any(each.state == "stopped" for each in retries)
+    is_partial = any(each.state == "stopped" or each.is_partial for each in retries)
     if unsent and not sum(each.sent for each in retries):
         raise CommandFailed(
             f"None of {counted(unsent, 'failed task')} was sent again.", Exit.FAILED
         )
-    return Exit.PARTLY if unsent or is_stopped else Exit.OK
+    return Exit.PARTLY if unsent or is_partial else Exit.OK
 
 
 def _anew(retry: TaskRetryInfo) -> int:

@@ -112,6 +112,11 @@ def test_a_full_selection_asks_for_another_retry():
     assert "the newest 5 tasks" in rules.note_on_limit(5, 5)
 
 
+def test_a_slow_history_is_named():
+    assert rules.note_on_late([]) == ""
+    assert rules.note_on_late(["b2"]).startswith("The history of b2 was too slow")
+
+
 def test_only_the_first_tasks_in_doubt_are_named():
     uuids = list("abcdefghijk")
     assert rules.note_on_doubt([]) == ""

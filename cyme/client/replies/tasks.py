@@ -419,7 +419,7 @@ class TaskRetryInfo(TypedInfo):
     ``tasks`` are the first 50 that a dry run would send. Viewers do not see them. ``recorded`` of
     the tasks without a kept message can be sent ``anew``. Beside the ``matched`` ones, it leaves
     out the ``expected`` errors, and the ``repeated`` failures that were run again already. A retry
-    by id names its ``rerun``, or the earlier one.
+    by id names its ``rerun``, or the earlier one. With ``is_partial``, more tasks may match.
     """
 
     id: str
@@ -448,6 +448,7 @@ class TaskRetryInfo(TypedInfo):
     recorded: int
     anew: bool
     rerun: RerunInfo | None
+    is_partial: bool
 
 
 class ContinuedInfo(TypedInfo):

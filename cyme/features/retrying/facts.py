@@ -21,6 +21,7 @@ from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
+from cyme.peers.late_branches import late_branches
 from cyme.values import replace
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
@@ -36,7 +37,8 @@ class Selection(NamedTuple):
     tasks: dict[str, TaskSighting]
     cancelled: int  # further tasks that match, and are left out
     expected: set[str]  # likewise
-    note: str  # a sentence if the limit may have cut them off
+    note: str  # a sentence if more tasks may match
+    is_partial: bool  # whether the caller has asked for those too
 
 
 class RetryFacts(UseCases):
@@ -59,8 +61,9 @@ class RetryFacts(UseCases):
     def select(self, task_filter: TaskFilter) -> Selection:
         states = rules.failed_states(task_filter)
         failed: list[TaskSighting] = []
-        if states:
-            failed += self._task_reports.matching(replace(task_filter, states=states))
+        with late_branches() as late:
+            if states:
+                failed += self._task_reports.matching(replace(task_filter, states=states))
         cancelled = {each.uuid for each in failed if self.is_cancelled(each.uuid, each.group)}
         tasks = {each.uuid: each for each in failed if each.uuid not in cancelled}
         expected = set()
@@ -70,7 +73,9 @@ class RetryFacts(UseCases):
             tasks={uuid: task for uuid, task in tasks.items() if uuid not in expected},
             expected=expected,
             cancelled=len(cancelled),
-            note=rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX)),
+            note=rules.note_on_late(sorted(late))
+            or rules.note_on_limit(len(failed), min(task_filter.limit, SELECTED_MAX)),
+            is_partial=bool(late) or len(failed) >= SELECTED_MAX,
         )
 
     def described(self, uuids: Sequence[str]) -> tuple[ChosenTask, ...]:

@@ -131,6 +131,7 @@ class TaskRetry(Struct, frozen=True, kw_only=True):
     recorded: int = 0  # those of ``not_kept`` whose whole call is recorded
     anew: bool = False  # whether it sends those too
     rerun: Rerun | None = None  # of a single task, by this retry or by an earlier one
+    is_partial: bool = False  # whether more tasks may match than it has found
 
     def is_for(self, caller: Caller) -> bool:
         """Return whether a caller may see and stop it."""
@@ -336,6 +337,13 @@ def note_on_limit(count: int, limit: int) -> str:
     if count < limit:
         return ""
     return f"A retry takes the newest {count} tasks; more may match. Retry again."
+
+
+def note_on_late(branches: Sequence[str]) -> str:
+    """Return a sentence if the histories of some branches were not searched."""
+    if not branches:
+        return ""
+    return f"The history of {listed(branches)} was too slow, so more tasks may match. Retry again."
 
 
 def note_on_doubt(uuids: Sequence[str]) -> str:

@@ -404,7 +404,8 @@ class TaskRetries(UseCases):
         selection = self._facts.select(request.wanted)
         run.select(selection.tasks, selection.tasks)
         run.expected |= selection.expected
-        self._retries[retry.id] = replace(retry, cancelled=selection.cancelled)
+        retry = replace(retry, cancelled=selection.cancelled, is_partial=selection.is_partial)
+        self._retries[retry.id] = retry
         # Afterwards no message would be left that has the callback of a chord.
         run.note_awaited(self._chords.reopen_for(run.details(), is_dry_run=retry.dry_run))
         return selection.note

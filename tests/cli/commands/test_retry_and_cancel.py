@@ -12,8 +12,8 @@ pytestmark = pytest.mark.usefixtures("still_branch")
 
 def retry(**members):
     usual = {"id": "r1", "broker": "mq", "state": "done", "ended_at": "now", "rate": 50}
-    usual |= {"refused": 0, "unsure": 0, "in_chord": 0, "cancelled": 0}
-    return TaskRetryInfo({**usual, "matched": 2, "sent": 2, **members})
+    usual |= {"refused": 0, "unsure": 0, "in_chord": 0, "cancelled": 0, "succeeded": 0}
+    return TaskRetryInfo({**usual, "matched": 2, "kept": 2, "sent": 2, **members})
 
 
 def cancelled(**members):
@@ -31,9 +31,15 @@ def test_the_retry_of_a_group_fails_if_none_of_it_can_be_sent(cli, answer):
     assert "None of 2 failed tasks was sent again." in cli("retry g1", code=Exit.FAILED).err
 
 
-def test_a_retry_that_has_failed_ends_the_command_with_its_reason(cli, answer):
-    answer(Client, "retry", [retry(state="failed", reason="The broker is away.")])
-    assert cli("retry g1", code=Exit.FAILED).err.endswith("cyme: The broker is away.\n")
+@pytest.mark.parametrize(("sent", "code"), [(0, Exit.FAILED), (1, Exit.PARTLY)])
+def test_a_retry_that_has_failed_ends_the_command_with_its_reason(cli, answer, sent, code):
+    answer(Client, "retry", [retry(state="failed", sent=sent, reason="The broker is away.")])
+    assert cli("retry g1", code=code).err.endswith("cyme: The broker is away.\n")
+
+
+def test_a_retry_that_may_have_missed_tasks_has_done_a_part(cli, answer):
+    answer(Client, "retry", [retry(is_partial=True, reason="More may match.")])
+    assert "More may match." in cli("retry g1", code=Exit.PARTLY).err
 
 
 def test_a_retry_that_its_branch_has_forgotten_is_no_success(cli, answer):
@@ -44,7 +50,7 @@ def test_a_retry_that_its_branch_has_forgotten_is_no_success(cli, answer):
 
 def test_a_workflow_with_an_unsent_task_does_not_continue(cli, answer):
     answer(Client, "continue_workflow", ContinuedInfo({"tasks": 2, "retry": retry(sent=1)}))
-    assert "1 task could not be sent." in cli("continue t1", code=Exit.FAILED).err
+    assert "1 task could not be sent." in cli("continue t1", code=Exit.PARTLY).err
     assert "can continue: 2 failed tasks" in cli("continue t1 --dry-run").err
 
 

@@ -18,6 +18,7 @@ from cyme.features.retrying.rules import RerunOptions
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import CallShape, KeptChord, KeptDetails
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.peers.late_branches import note_late
 from cyme.text.arguments import Unmasked
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
@@ -180,6 +181,16 @@ def test_a_task_whose_sending_was_cut_off_is_sent_again_only_by_force(house, mon
     assert "may have been sent: a." in retry_all(house).reason
     assert (retry_all(house).unsure, open_failures(house), house.tasks.requests) == (1, ["a"], [])
     assert not correct(house, force=True).is_repeated
+
+
+def test_a_retry_says_if_a_history_was_too_slow_to_search(house, monkeypatch):
+    def slow(_wanted):
+        note_late(["b2"])
+        return []
+
+    monkeypatch.setattr(house.service.task_reports, "matching", slow)
+    retry = retry_all(house)
+    assert (retry.is_partial, "b2 was too slow" in retry.reason) == (True, True)
 
 
 def test_a_refused_task_stays_open(house):
