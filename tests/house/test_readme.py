@@ -70,7 +70,7 @@ FOREIGN_FLAGS = {
     *("--exclude-queues", "--scheduler"),  # of celery worker
     "--now",  # of systemctl
     *("--home-dir", "--shell", "--system", "--user-group"),  # of useradd
-    *("--askpass", "--tls", "--user"),  # of redis-cli
+    *("--askpass", "--cacertdir", "--cert", "--no-raw", "--tls", "--user"),  # of redis-cli
     "--strict",  # of kubernetes-validate
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit", "--without-heartbeat",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",

@@ -35,7 +35,8 @@ class BrokerTurns:
         if taken := self._taken_among(brokers):
             raise Conflict(
                 f"A retry is already under way on the broker {taken.masked_url}, or another "
-                "request reads its failed tasks. Wait until it ends (GET /cluster/tasks/retry/)."
+                "request reads its failed tasks. Wait until it ends, or end it with "
+                "'cyme retry --stop'."
             )
 
     def take(self, broker: Broker) -> None:
