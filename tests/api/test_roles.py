@@ -122,7 +122,8 @@ def role_below_admin(verb, template):
     is_intrusive = template.endswith(("/stack", "/copies"))
     if template.startswith(QUEUES_URLS) or is_intrusive or verb not in READS:
         return "operator"
-    if template.endswith(("{task}/arguments", "{task}/result", "{task}/wait", "{task}/masked")):
+    shows_values = ("{task}/arguments", "{task}/result", "{task}/wait", "{task}/masked")
+    if template.endswith(shows_values) or template == "/cluster/tasks/waiting":
         return "support"
     return "scraper" if template == "/metrics" else "viewer"
 

@@ -142,7 +142,7 @@ OPEN_TO_USERS = {
     *(f"/{{app}}/queues/{{name}}{verb}" for verb in ("", "/pause", "/resume", "/peek", "/purge")),
     *("/{app}/queues", "/{app}/query/{task}/reveal", "/cluster/mutes", "/cluster/mutes/{name}"),
     *(f"/cluster/tasks/{verb}" for verb in ("retry", "cancel", "{task}/retry", "{task}/cancel")),
-    "/cluster/tasks/{task}/correct",
+    *("/cluster/tasks/{task}/correct", "/cluster/tasks/waiting"),
     *("/cluster/workflows/{task}/continue", "/cluster/unmanaged-workers/{node}/control"),
     *("/cluster/alert-targets/{name}/test", "/cluster/trial", "/cluster/comparison"),
 }

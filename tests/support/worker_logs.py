@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from functools import partial
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
-from cyme.hosting.supervisor.celery_multi.log_patterns import marking
 from cyme.models.worker_log import NO_LOG, PIECE_BYTES_MAX, LogPiece, LogPosition
 
 
@@ -14,7 +14,14 @@ class FakeWorkerLogs:
     def __init__(self) -> None:
         self.texts: dict[str, bytes] = {}
         self.given: dict[str, list[str]] = {}
-        self.marking = partial(marking, env={})
+
+    def marking(
+        self, pattern: str, *, ignores_case: bool
+    ) -> AbstractContextManager[Callable[[str], str]]:
+        # That module needs gevent, which a simulation runs without.
+        from cyme.hosting.supervisor.celery_multi.log_patterns import marking  # noqa: PLC0415
+
+        return marking(pattern, ignores_case=ignores_case, env={})
 
     def secrets(self, instance: str) -> list[str]:
         return self.given.get(instance, [])

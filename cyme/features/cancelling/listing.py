@@ -69,6 +69,7 @@ class WaitingSearch(UseCases):
         Args:
             may_take: Also read the messages of a broker that marks them as redelivered for it.
         """
+        require(caller, Role.OPERATOR if may_take else Role.SUPPORT, "search the waiting tasks")
         request = CancelRequest(
             wanted=wanted, dry_run=True, may_take=may_take, is_confined=caller.app is not None
         )

@@ -207,6 +207,7 @@ class TaskRetries(UseCases):
         self, broker: Broker, uuids: Sequence[str], failed: Collection[str], caller: Caller
     ) -> TaskRetry | None:
         """Return the reruns of some tasks; None without any, or if a ``failed`` one has none."""
+        require(caller, Role.OPERATOR, "run tasks again")
         notes = self._parts.reruns.closing_notes(uuids)
         if not notes or not {each.uuid for each in notes}.issuperset(failed):
             return None

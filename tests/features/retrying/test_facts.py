@@ -46,7 +46,7 @@ def test_a_cancelled_task_or_group_is_not_selected(facts, reports):
     reports.matching.return_value = [TaskSighting(uuid=it, group=groups[it]) for it in groups]
     selection = facts.select(EVERY)
     assert (list(selection.tasks), selection.cancelled, selection.note) == (["a"], 2, "")
-    assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection({}, 0, set(), "")
+    assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection({}, 0, set(), "", False)
 
 
 @pytest.mark.parametrize(

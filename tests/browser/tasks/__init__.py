@@ -1,0 +1,1 @@
+"""The screens of tasks: their facts, their values, and the search."""
