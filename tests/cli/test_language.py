@@ -127,7 +127,7 @@ def test_a_command_warns_of_exactly_the_options_without_an_effect(name, scene, c
     has_output &= name not in {"wait", "branches get"}  # one prints only a task; -a filters a table
     output = "-o json" if has_output else ""
     ran = cli(f"-a shop -n -D elsewhere {name} {output} {ARGUMENTS[name]}", code=None)
-    assert ran.code in {Exit.OK, Exit.FAILED}
+    assert ran.code in {Exit.OK, Exit.FAILED, Exit.PARTLY}
     warned = {line.split()[0] for line in ran.err.splitlines() if "has no effect" in line}
     idle = {"--app": name in OF_NO_APP, "--nowait": name not in WITH_NOWAIT, "--instance-dir": True}
     assert warned == {flag for flag, is_idle in idle.items() if is_idle}
@@ -228,12 +228,8 @@ def one_of_each(scene, cli, branch, monkeypatch, tmp_path):
     branch.clock.advance(3.0)
     branch.service.audit._file.path = tmp_path / "audit.sqlite"
     branch.service.audit.start()
-    for line in (
-        "limit shop.add --at-once 1",
-        "scale --max 3",
-        "scale --max 2 -q orders",
-        "deploy -n pool=solo",
-    ):
+    cli("-a shop limit shop.add --at-once 1", code=Exit.PARTLY)  # the plain worker ignores it
+    for line in ("scale --max 3", "scale --max 2 -q orders", "deploy -n pool=solo"):
         cli(f"-a shop {line}")
     yield
     branch.service.audit.stop(5.0)
