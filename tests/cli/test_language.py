@@ -239,7 +239,8 @@ def one_of_each(scene, cli, branch, monkeypatch, tmp_path):
 @pytest.mark.long
 def test_each_object_that_get_lists_can_be_described(kind, one_of_each, cli, monkeypatch):
     monkeypatch.setenv("CYME_APP", "shop")
-    names = cli(f"get {kind.plural} -o name").lines
+    code = Exit.PARTLY if kind.plural == "workflows" else Exit.OK  # branch2 does not answer
+    names = cli(f"get {kind.plural} -o name", code=code).lines
     for name in (names[0], names[-1]):
         title, *details = cli("describe", name).lines
         assert title.endswith(name.partition("/")[2])
