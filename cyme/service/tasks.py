@@ -199,6 +199,7 @@ class TaskArea:
             self.kept_arguments,
             self.kept_copies,
             self.task_cancelling,
+            self.waiting_search,
             self.id_freeing,
             self.queue_tasks,
             self.limits,

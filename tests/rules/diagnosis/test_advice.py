@@ -159,6 +159,8 @@ def test_a_rollback_leaves_the_line_that_runs_its_failed_tasks_again():
     [note] = broker.diagnosis(failures={"mail": FreshFailures(9, 0)}, **how).notes
     assert note.startswith(f"a rollback has left 9 failed tasks of mail ({RETRY}")
     assert not broker.diagnosis(**how).notes
+    how["of_names"]["is_gate"] = True
+    assert not broker.diagnosis(failures={"mail": FreshFailures(9, 0)}, **how).notes
 
 
 @pytest.mark.parametrize(("announced", "is_advised"), [("shop", True), ("", False)])

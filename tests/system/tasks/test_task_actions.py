@@ -138,7 +138,8 @@ def test_tasks_are_sent_run_again_and_cancelled(store):
     (store.place / "mended").touch()
     store.post(f"/cluster/tasks/{failed[0]}/retry/")
     store.becomes(failed[0], "SUCCESS")
-    store.post(f"/cluster/tasks/{failed[0]}/retry/", 409)
+    (again,) = store.post(f"/cluster/tasks/{failed[0]}/retry/")["retries"]
+    assert (again["sent"], again["rerun"]["successor"]) == (0, failed[0])
     store.post("/cluster/tasks/retry/", app="store", rate=100)
     for number, uuid in enumerate(failed):
         store.becomes(uuid, "SUCCESS")

@@ -205,7 +205,8 @@ def test_each_kind_of_workflow_ends_as_if_it_had_not_failed(post):
         total = sound[name].comes_to(failed=0)["progress"]["total"]
         assert run.comes_to(total=total, succeeded=total)["state"] == "SUCCESS"
         assert sorted(tree(run.seen)) == sorted(tree(sound[name].seen)), name
-        assert "nothing to continue" in run.ask().json["detail"], name
+        again = run.ask().json["retry"]
+        assert (again["sent"], again["repeated"] > 0) == (0, True), name
     assert {name: run.runs() for name, run in broken.items()} == {
         name: run.runs() for name, run in sound.items()
     }

@@ -78,6 +78,8 @@ class OutcomeFactFinder(UseCases):
         limited = {each.task for app in apps for each in self._limits.in_effect(app)}
         latest_first = {app: self._records.releases_of(app) for app in apps}
         deployed = {app: _deployed(each) for app, each in latest_first.items()}
+        undone = {app: withdrawn(each) for app, each in latest_first.items()}
+        gates = {(app, it.gate) for app, each in latest_first.items() for it in each}
         for name, stats in outcomes.by_name.items():
             latest = stats.latest or stats.last
             if not (latest and asked.concerns_task(asked.name_of(latest.worker), latest.queue)):
@@ -96,7 +98,8 @@ class OutcomeFactFinder(UseCases):
                 errors=errors,
                 workers={node: locate(node).instance or node for node in nodes},
                 deployed=deployed.get(app),
-                withdrawn=withdrawn(latest_first.get(app, ())),
+                withdrawn=undone.get(app, frozenset()),
+                is_gate=(app, name) in gates,
                 runs=tuple(runs.get(name, ())),
                 beat_period_s=periods.get((app, name)),
                 is_limited=name in limited,

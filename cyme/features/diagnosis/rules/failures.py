@@ -80,8 +80,8 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
 
 
 def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:
-    """Yield a note on the failed tasks that a rollback has left behind."""
-    for name in facts.names:
+    """Yield a note on the failed tasks that a rollback has left behind. A gate is no work."""
+    for name in (each for each in facts.names if not each.is_gate):
         periods = (each for each in name.errors.periods if facts.age(each.last_at) < LATELY_S)
         began = [it.first_at for it in periods if it.errors and it.release in name.withdrawn]
         failures = facts.failures.get(name.name)

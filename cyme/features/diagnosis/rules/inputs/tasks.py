@@ -99,6 +99,7 @@ class NameFacts(Struct, frozen=True, kw_only=True):
         workers: The instances of the node names in ``errors``.
         deployed: The release that its app runs, if a rollback can undo it.
         withdrawn: The releases of its app that were rolled back.
+        is_gate: Whether a release of its app has sent it to test the first worker.
         revoked: Its latest revoked tasks; none if an operator has cancelled half of them.
         beat_period_s: The longest time between two runs, if the application's own beat sends it.
     """
@@ -118,6 +119,7 @@ class NameFacts(Struct, frozen=True, kw_only=True):
     revoked: tuple[SeenTask, ...] = ()
     beat_period_s: float | None = None
     is_limited: bool = False
+    is_gate: bool = False
 
 
 class DoubledSchedule(Struct, frozen=True, kw_only=True):
