@@ -6,7 +6,6 @@ from cyme.brokers.keys import broker_key
 from cyme.brokers.urls import (
     result_url,
     settled,
-    tool_options,
     with_absolute_paths,
     worker_settings,
 )
@@ -44,21 +43,6 @@ def test_the_files_of_tls_lie_in_the_directory_of_the_application(directory, pat
 )
 def test_a_result_backend_over_tls_states_once_whether_it_verifies(url, added):
     assert result_url(Broker(url)) == url + added
-
-
-@pytest.mark.parametrize(
-    ("url", "options"),
-    [
-        ("amqp://mq//", ""),
-        ("rediss://app:hush@cache/0", "-h cache -p 6379 --tls --insecure --askpass --user app"),
-        ("rediss://cache:7/0?ssl_ca_certs=/ca.pem", "-h cache -p 7 --tls --cacert /ca.pem"),
-        ("redis://one/0;redis://two/0", ""),
-        ("sentinel://cache/0", ""),
-        ("redis+socket:///run/redis.sock", "-s /run/redis.sock"),
-    ],
-)
-def test_the_tools_of_a_broker_get_the_options_that_reach_it(url, options):
-    assert " ".join(tool_options(Broker(url))) == options
 
 
 def test_two_sockets_are_two_brokers():

@@ -261,7 +261,7 @@ def test_300_failed_tasks_are_seen_run_again_and_watched(begin, shop, axe):
     expect(groups.first).to_contain_text(re.compile("300 . ConnectionError.*shop.py"))
     assert barriers(job.page, axe) == []
     (shop.room / "v1" / "open").touch()
-    job.press("Run again")
+    job.press("Run again", groups.first)
     job.type(dialog(job.page, "Run 300 tasks again").get_by_label("Tasks a second"), "60")
     job.key("Enter")
     progress = dialog(job.page, "Running tasks again")

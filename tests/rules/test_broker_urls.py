@@ -9,6 +9,7 @@ from cyme.brokers.urls import (
     in_directory,
     result_url,
     settled,
+    tool_options,
     with_absolute_paths,
     worker_settings,
 )
@@ -159,3 +160,19 @@ def test_only_an_application_can_write_a_serializer_of_its_own():
 def test_only_the_url_that_a_branch_makes_is_that_of_an_embedded_broker():
     assert Broker(Rendezvous(PORTS[0], "p" * 43, "valkey").url(0)).is_embedded
     assert not Broker("redis://:hush@127.0.0.1:6379/0").is_embedded
+
+
+@pytest.mark.parametrize(
+    ("url", "options"),
+    [
+        ("amqp://mq//", ""),
+        ("rediss://app:hush@cache/0", "-h cache -p 6379 --tls --insecure --askpass --user app"),
+        ("rediss://cache:7/0?ssl_ca_certs=/ca.pem", "-h cache -p 7 --tls --cacert /ca.pem"),
+        ("redis://cache/0", "-h cache -p 6379"),
+        ("redis://one/0;redis://two/0", ""),
+        ("sentinel://cache/0", ""),
+        ("redis+socket:///run/redis.sock", "-s /run/redis.sock"),
+    ],
+)
+def test_the_tools_of_a_broker_get_the_options_that_reach_it(url, options):
+    assert " ".join(tool_options(Broker(url))) == options

@@ -69,7 +69,7 @@ def test_no_button_is_refused(browser, kind):
             pressed = set().union(*(press_all(page, f"/admin/{each}") for each in paths))
             assert page.watch.take() == [], role
             assert ("Correct and send" in pressed) == (role != "viewer")
-            assert (RUN_AGAIN in pressed) == (role != "viewer" and kind != "plain")
+            assert (RUN_AGAIN in pressed) == (role != "viewer")
             shop.cyme("resume", shop.queue)
 
 

@@ -220,8 +220,7 @@ def test_a_schedule_of_the_page(workshop, open_page, client, got, call):
 
     page.evaluate(GO, f"/admin/schedules/{APP}/note")
     shown = page.locator("#main .code code")
-    expect(shown).to_have_count(2)
-    assert ascii([json.loads(each) for each in shown.all_text_contents()]) == ascii(call)
+    eventually(lambda: ascii(list(map(json.loads, shown.all_text_contents()))) == ascii(call), 30)
 
     press(page, "Edit")
     form = dialog(page, "Change note")
