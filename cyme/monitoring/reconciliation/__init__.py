@@ -6,7 +6,8 @@ count minus the starts that have arrived. It grows only if events are lost, or a
 way. So these laws keep a healthy worker free of blame:
 
 * the deficit of the first report is excused, unless the worker began while this branch listened.
-  All deficits are excused again after a gap that the branch itself has noticed;
+  If its events were only then switched on, just that of its first heartbeat is. All deficits are
+  excused again after a gap that the branch itself has noticed;
 * a deficit is a loss only if a later report finds it unchanged. That report proves that the worker
   has run meanwhile, and that the branch has read what came before;
 * a worker is compared only once an answer to ``stats`` shows that it should send task events;

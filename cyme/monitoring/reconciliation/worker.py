@@ -180,7 +180,8 @@ class CountedWorker(Struct):
             if sends is Sends.UNKNOWN and not has_events:
                 return
             began_at = now - min(uptime_s, listened_s)
-            self.balance = Balance(began_at, 0) if is_new else Balance(now, inf)
+            excused = 0 if is_new else self._earlier_starts(sends, began_at)
+            self.balance = Balance(began_at if excused < inf else now, excused)
             self.balance.is_early = sends is not Sends.FROM_START
         balance = self.balance
         since = min(balance.balanced_at, earlier.at if earlier else inf)
@@ -189,6 +190,14 @@ class CountedWorker(Struct):
             self.losses.add(Gap(since, checked_at, now, 0), self.arrivals.heard_at)
         self._take_report(balance, report)
         self.delay = delay_after(self.delay, outbox, since, now, is_behind=balance.is_behind)
+
+    def _earlier_starts(self, sends: Sends, since: float) -> float:
+        """Return at most how many tasks an older worker had started before the branch listened.
+
+        Its events may have been off for some seconds more, because it began while no watch ran.
+        """
+        count, beat_at = self.arrivals.first_beat or (0, -inf)
+        return count if sends is Sends.FROM_NOW and beat_at >= since else inf
 
     def _report_of(self, answer: Answer) -> Report:
         count = answer.count

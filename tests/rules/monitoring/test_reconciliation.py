@@ -198,6 +198,20 @@ def test_a_worker_that_comes_online_after_the_branch_is_new_although_its_process
     assert worker.periods == [Span(103, 108, Reason.EVENTS_OFF)]
 
 
+@pytest.mark.parametrize(
+    ("fate", "periods"), [("vanish", [Span(110, 113, Reason.EVENTS_OFF)]), ("arrive", [])]
+)
+def test_an_older_worker_is_compared_from_its_first_heartbeat(worker, fate, periods):
+    worker.start(9, fate="vanish")
+    worker.wait(10)
+    worker.accounts.begin(worker.now)
+    worker.beat(1)
+    worker.start(fate=fate)
+    worker.answer(2, Sends.FROM_NOW)
+    worker.answer(CONFIRM_S + 1, Sends.FROM_NOW)
+    assert (worker.periods, worker.shortfall) == (periods, Shortfall())
+
+
 def test_heartbeats_are_not_compared_if_they_count_tasks_without_events(worker):
     worker.answer(has_silent_tasks=True)
     for count in range(9):
