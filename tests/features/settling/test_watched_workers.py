@@ -230,3 +230,18 @@ def test_the_next_run_of_a_watch_settles_what_the_history_has_left_open(tmp_path
     running = second.service.task_reports.recent(TaskFilter(states=("STARTED",)))
     assert [each.uuid for each in running] == ["runs"]
     second.stop()
+
+
+def test_the_pauses_begin_anew_when_an_old_task_may_be_back_at_the_broker(tmp_path):
+    first = Watch(tmp_path)
+    first.reports("received", "a", name="pay", queue="orders")
+    first.stop()
+    second = Watch(tmp_path)
+    second.clock.advance(200)
+    second.listeners.listening[BROKER.url].on_connected()
+    second.counts(0)
+    second.inspections.deliveries = ("a",)
+    assert second.after(3, "a") == ["PENDING"]
+    second.inspections.deliveries = ()
+    assert second.after(4, "a") == ["UNKNOWN"]
+    second.stop()

@@ -58,7 +58,9 @@ def is_purged(task: SeenTask, signs: Signs) -> bool:
 
 def pause_s(task: SeenTask, now: float) -> float:
     """Return for how long a task is left alone after a question that has changed nothing."""
-    return min(PAUSE_S_MAX, max(ORDER_MARGIN_S, now - (task.heard_at or task.at)))
+    # A verdict may have requeued the task long after its last event.
+    changed_at = task.at if task.kind is TaskEventKind.REQUEUED else task.heard_at or task.at
+    return min(PAUSE_S_MAX, max(ORDER_MARGIN_S, now - changed_at))
 
 
 def _may_have_left_broker(held: QuietTask, signs: Signs) -> bool:
