@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from benchmarks.day.account import Account, Answer
+from benchmarks.day.account import Account, Answer, Period
 from benchmarks.day.excuses import (
     CLOSING,
     IN_FLIGHT_S,
@@ -205,11 +205,20 @@ def _lacking(setup: Setup, ledger: Ledger, account: Account) -> Iterator[Attempt
 
 
 def _is_named(run: Attempt, account: Account) -> bool:
-    """Return whether a missing period has the end of a run, whose event gives the final state."""
+    """Return whether a missing period has the end of a run, whose event gives the final state.
+
+    A worker that shuts down before its events are on is silent, so only its starts can be named.
+    """
+    is_unheard = run.task.id not in account.states
     return any(
         each.since - IN_FLIGHT_S <= run.ended[-1].at <= each.until + IN_FLIGHT_S
+        or (is_unheard and _began_while_off(run, each))
         for each in account.missing_periods
     )
+
+
+def _began_while_off(run: Attempt, period: Period) -> bool:
+    return period.reason == "events-off" and period.since <= run.started[-1].at <= period.until
 
 
 def _untaken(setup: Setup, ledger: Ledger, plain: Ledger, at: float) -> Iterator[str]:

@@ -7,6 +7,7 @@ prefix of keys. Looking changes nothing and takes no message.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any, Final
@@ -44,6 +45,9 @@ _USUAL_DATABASES: Final = (0, 1, 2, 3)
 _DEFAULT_HOST: Final = "/"
 
 _WATCH_KEY: Final = KEY_PREFIX + WATCH_SIGN
+
+#: Kombu names a worker's own queue for a broadcast with a UUID.
+_OF_BROADCASTS: Final = re.compile(r"bcast\.[0-9a-f]{8}-")
 
 
 def strays(
@@ -244,7 +248,9 @@ def _lists(client: Any) -> list[str]:
 
 
 def _may_be_queue(key: str) -> bool:
-    return not (key.endswith(".pidbox") or OF_LIMITS in key or is_inbox(key))
+    # A worker that shuts down returns its copy of a broadcast to a list for each other worker.
+    is_private = key.endswith(".pidbox") or _OF_BROADCASTS.search(key)
+    return not (is_private or OF_LIMITS in key or is_inbox(key))
 
 
 def _is_prefixed(key: str, queue: str) -> bool:

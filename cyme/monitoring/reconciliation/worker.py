@@ -252,12 +252,12 @@ class CountedWorker(Struct):
                 self.losses.note_lost(self.balance.balanced_at - IN_FLIGHT_S, pending.at)
             self.balance.pending = None
 
-    def note_unanswered_runs(self) -> None:
+    def note_unanswered_runs(self, last_count: int = 0) -> None:
         """Record the tasks of a process that has ended before its events were switched on."""
         arrivals = self.arrivals
         if arrivals.first_beat and self.answer is None and self.sends_events is None:
             count, since = arrivals.first_beat
-            if arrivals.beat[0] > count:
+            if max(arrivals.beat[0], last_count) > count:
                 self.losses.note_off(since, arrivals.heard_at)
         arrivals.first_beat = None
 

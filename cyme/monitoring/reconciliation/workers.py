@@ -45,6 +45,8 @@ class Reconciliation:
                 # The last heartbeat of a process may come after the first of its successor.
                 if event.started is not None and event.online:
                     worker.take_heartbeat(event, event.started, now)
+                elif event.started is not None:
+                    worker.note_unanswered_runs(event.started)
             elif event.kind is STARTED:
                 self._heard(event.node, event.pid, now).take_start(event.clock, now)
             elif event.kind is not SENT and (known := self._workers.get((event.node, event.pid))):

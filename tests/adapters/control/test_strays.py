@@ -29,6 +29,8 @@ def found(connected):
         ("orders\x06\x165", ("orders", r"the priority list 'orders\x06\x165'")),
         ("theirs_orders", ("orders", "keys with the prefix 'theirs_'")),
         ("shop:orders", ("orders", "keys with the prefix 'shop:'")),
+        ("bcast.9e8960c5-81e0-46be-847d-1965f6633ab2", None),
+        ("webcast.jobs", ("webcast.jobs", "")),
         ("preorders", ("preorders", "")),
         ("mails:5", ("mails:5", "")),
     ],

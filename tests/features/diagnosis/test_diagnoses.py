@@ -172,6 +172,13 @@ def test_where_the_leader_is_away_the_branch_that_is_asked_finds_out_itself(town
         assert "which reads the task events, cannot be reached)" in found.unknown[0]
 
 
+def test_a_branch_that_stands_in_for_the_leader_knows_that_it_has_missed_events(town):
+    asker = town[next(name for name in town.houses if not _leads(town, name))]
+    diagnoses = asker.service.diagnoses
+    facts = diagnoses._broker_facts.gather(diagnoses._subjects.places()[0], timeout_s=5)
+    assert facts.missed_at == asker.clock.wall()
+
+
 def test_a_broker_that_is_away_is_the_cause(town):
     for house in town:
         house.inspections.failure = Failure("Connection refused")

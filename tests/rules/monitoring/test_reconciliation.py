@@ -415,6 +415,17 @@ def test_a_worker_that_ends_before_its_first_answer_leaves_a_period(worker, is_f
     assert worker.periods == [Span(100, 103 if is_followed else 102, Reason.EVENTS_OFF)]
 
 
+@pytest.mark.parametrize(
+    ("fate", "periods"), [("vanish", [Span(100, 101, Reason.EVENTS_OFF)]), ("arrive", [])]
+)
+def test_the_last_count_of_a_worker_that_shuts_down_at_once_shows_its_tasks(worker, fate, periods):
+    worker.beat(is_start=True)
+    worker.start(4, fate=fate)
+    worker.now += 1
+    worker.accounts.take([WorkerEvent(NODE, worker.now, False, pid=1, started=4)], worker.now)
+    assert worker.periods == periods
+
+
 @pytest.mark.parametrize("tasks", [0, 3])
 def test_it_leaves_none_if_it_was_idle_or_heard(worker, tasks):
     worker.start(5, fate="vanish")  # before the branch listened

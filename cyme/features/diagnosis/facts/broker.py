@@ -164,7 +164,9 @@ class BrokerFactFinder(UseCases):
             asked, ledger, instances, inspection, queues, unasked=unasked
         )
         gaps = (*_gaps(nodes, inspection), *_unasked(len(readers), WATCHED_MAX))
-        facts = replace(facts, gaps=(*self._gaps_without_leader(asked), *gaps))
+        if of_leader := self._gaps_without_leader(asked):
+            facts = replace(facts, missed_at=facts.now)
+        facts = replace(facts, gaps=(*of_leader, *gaps))
         reading = sources.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
         workers = self._history_facts.workers(
             asked, facts, ledger.outcomes, timeout_s=deadline - time.monotonic()
