@@ -182,6 +182,13 @@ def test_a_lost_task_counts_until_one_of_its_name_succeeds():
     assert lost(tasks, NOW + 700) == []
 
 
+@pytest.mark.parametrize(("deaths", "is_blamed"), [((1, 0), False), ((1, 1), True)])
+def test_three_starts_blame_a_task_only_after_two_deaths(deaths, is_blamed):
+    workers = (worker(f"w{at}", failures=count) for at, count in enumerate(deaths, 1))
+    found = diagnose(facts(*workers, depth=0, tasks=(troubled(deliveries=3, starts=3),))).findings
+    assert (Cause.TASK_ENDS_WORKERS in {each.cause for each in found}) == is_blamed
+
+
 def test_a_task_that_waits_after_three_deaths_is_named_and_not_called_stranded():
     waiting = (troubled(queue="orders", at_s=600.0, deaths=3),)
     (found,) = diagnose(facts(worker(), depth=0, kind=REDIS, stranded=waiting)).findings

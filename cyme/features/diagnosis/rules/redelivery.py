@@ -171,11 +171,13 @@ def task_ends_workers(case: Case) -> Verdict:
         if task.deaths >= DEATHS_MAX and case.came_by(task):
             return _set_aside(case, task)
     workers = {name: each for each in case.workers for name in each.names}
+    # An outage of the broker delivers a task again too, so a single death shows no pattern.
+    has_deaths = sum(each.failures + each.losses for each in case.workers) >= STARTS_MIN - 1
     for task in case.facts.tasks:
         worker = workers.get(task.instance)
         if worker is None or task.starts < STARTS_MIN or not case.came_by(task):
             continue
-        if worker.failures or worker.losses:
+        if has_deaths and (worker.failures or worker.losses):
             return _ends(task, worker)
         if task.starts >= LOOPS_MIN and task.at_s < MINUTE_S:
             return _loops(task, worker)
