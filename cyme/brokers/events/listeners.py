@@ -39,6 +39,8 @@ WATCHED_BATCH_PAUSE_S: Final = 0.2
 
 RETRY_S_FIRST: Final = 1.0
 RETRY_S_MAX: Final = 10.0
+#: The pauses grow slowly, because Redis keeps no events for a listener that comes back late.
+RETRY_GROWTH: Final = 1.2
 
 Source = EventFiles | EventQueue | RedisSubscription
 #: Makes the source of a broker's events. It takes a name for its connection.
@@ -84,7 +86,7 @@ class CeleryEventListener(PeriodicTask):
 
     def _next_retry_s(self) -> float:
         retry_s = self._retry_s
-        self._retry_s = min(RETRY_S_MAX, self._retry_s * 2)
+        self._retry_s = min(RETRY_S_MAX, self._retry_s * RETRY_GROWTH)
         return retry_s
 
     def _listen(self) -> None:

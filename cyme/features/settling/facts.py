@@ -25,7 +25,7 @@ from cyme.models.running_workers import RunningWorker
 from cyme.models.task_events import LOST, RECEIVED, RETRIED, STARTED
 from cyme.models.workers import TaskHolders
 from cyme.monitoring.collected import Collected
-from cyme.monitoring.heard_workers import WorkerRecord
+from cyme.monitoring.heard_workers import DEPARTED_AFTER_S, WorkerRecord
 from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_task import SeenTask
@@ -121,10 +121,7 @@ class SettlingFacts(UseCases):
             delayed=ledger.reconciliation.lacking_since(inf),
             connected={each.node for each in running},
             connected_ids={each.id for each in running if not each.is_supervised},
-            shared={
-                *self._workers.coverage.shared,
-                *(each.node for each in by_id.values() if each.shares_name),
-            },
+            shared={*self._workers.coverage.shared, *_shared_names(ledger, self._clock.wall())},
             silent_names={name for name, it in ledger.outcomes.by_name.items() if it.silent_ends},
             filled={each.name for each in rows if each.depth != 0 and not each.is_missing},
             purged_at=ledger.purged_at,
@@ -275,6 +272,16 @@ class SettlingFacts(UseCases):
             if (late := self._late_tasks(app, frozenset(each.name for each in own))) is not None:
                 acks_late |= {each.uuid: each.name in late for each in own}
         return acks_late
+
+
+def _shared_names(ledger: TaskLedger, now: float) -> set[str]:
+    """Return the names under which workers have run side by side, unless only one is left."""
+    nodes = Counter(
+        each.node
+        for each in ledger.present_workers(now)
+        if each.shares_name and (now - each.seen_at < DEPARTED_AFTER_S or not each.is_silent(now))
+    )
+    return {node for node, count in nodes.items() if count > 1}
 
 
 def _is_left_by_instance(held: QuietTask, signs: Signs) -> bool:

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.settling.duty import LOOK_PERIOD_S, STORED_PERIOD_S
 from cyme.models.inspection import Failure, HeldTask, OwnCount, WorkerAnswer
-from cyme.models.task_events import WorkerEvent
+from cyme.models.task_events import Statement, WorkerEvent
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
@@ -190,6 +190,23 @@ def test_a_sent_task_has_ended_if_the_broker_lacks_it(watch, depth, deliveries, 
     watch.queue_monitor.depths["orders"] = depth
     watch.inspections.deliveries = deliveries
     assert watch.after(6, "a") == [state]
+
+
+@pytest.mark.parametrize(("stays", "state"), [(True, "RECEIVED"), (False, "UNKNOWN")])
+def test_a_name_is_shared_only_while_the_earlier_worker_is_there(watch, stays, state):
+    def beats(*identities):
+        for each in identities:
+            beat = WorkerEvent(NODE, watch.clock.wall(), True, 0, 2.0, statement=Statement(each))
+            watch.listeners.deliver(BROKER, beat)
+
+    beats("old", "new")
+    watch.clock.advance(5)
+    beats("old")
+    watch.reports("received", "a", name="pay", statement=Statement("new"))
+    for _ in range(12):
+        beats("new", *["old"] * stays)
+        states = watch.after(1, "a")
+    assert states == [state]
 
 
 def test_a_queue_whose_depth_may_be_incomplete_may_hold_a_task(watch):

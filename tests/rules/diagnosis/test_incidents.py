@@ -11,7 +11,7 @@ from cyme.models.inspection import RedisInfo
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.missing_periods import Reason, Span
+from cyme.monitoring.missing_periods import Outage, Reason, Span
 from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 from tests.rules.diagnosis.builders import (
@@ -122,6 +122,20 @@ def test_a_worker_has_time_to_connect_again_after_an_outage(back_s, is_found):
     known = facts(worker(answers=False, took_s=60.0), queue={"depth_before": 5})
     outage = Span(NOW - back_s - 7.0, NOW - back_s, Reason.NOT_RECORDED)
     found = diagnose(replace(known, dropped=(outage,))).findings
+    assert (Cause.INSTANCE_NOT_RUNNING in [each.cause for each in found]) is is_found
+
+
+@pytest.mark.parametrize(
+    ("state", "gap", "is_found"),
+    [
+        (InstanceState.UNKNOWN, {"outage": Outage(NOW - 9, "closed")}, False),
+        (InstanceState.UNKNOWN, {"dropped": (Span(NOW - 9, NOW, Reason.NOT_RECORDED),)}, False),
+        (InstanceState.UNKNOWN, {"outage": Outage(NOW - 9, "denied", is_refused=True)}, True),
+        (InstanceState.BACKOFF, {"outage": Outage(NOW - 9, "closed")}, True),
+    ],
+)
+def test_an_instance_is_not_blamed_for_the_outage_that_has_just_ended(state, gap, is_found):
+    found = diagnose(replace(facts(down(state)), **gap)).findings
     assert (Cause.INSTANCE_NOT_RUNNING in [each.cause for each in found]) is is_found
 
 

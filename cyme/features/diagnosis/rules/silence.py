@@ -30,6 +30,7 @@ from cyme.features.diagnosis.rules.inputs import UNREPORTED, Facts, WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Doubt, Fallback, Note, RuledOut, Statement
 from cyme.features.diagnosis.rules.slots import UNKNOWN_S
+from cyme.models.status import InstanceState
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.reconciliation.losses import OPEN_S
 from cyme.monitoring.reconciliation.worker import Shortfall
@@ -132,9 +133,18 @@ def _is_gap_elsewhere(facts: Facts) -> bool:
 def rests_on_gap(facts: Facts, statement: Statement) -> bool:
     if not isinstance(statement, Finding):
         return isinstance(statement, RuledOut) and _may_lack_events(facts)
-    if statement.cause is Cause.INSTANCE_NOT_RUNNING and not statement.is_certain:
-        return _is_just_back(facts)  # a worker connects again some seconds after the branch
+    if statement.cause is Cause.INSTANCE_NOT_RUNNING:
+        return _may_be_reconnecting(facts, statement)
     return statement.cause in _FEIGNED and _may_lack_events(facts)
+
+
+def _may_be_reconnecting(facts: Facts, finding: Finding) -> bool:
+    """After an outage, a worker and the branch's listener each need some seconds to connect."""
+    unknown = (it for it in facts.workers if it.state is InstanceState.UNKNOWN)
+    unreached = {each.instance for each in unknown if not each.lost_branch}
+    is_in_doubt = not finding.is_certain or not unreached.isdisjoint(finding.instances)
+    is_still_away = facts.outage is not None and not facts.outage.is_refused
+    return is_in_doubt and (is_still_away or _is_just_back(facts))
 
 
 def _may_lack_events(facts: Facts) -> bool:
