@@ -13,6 +13,9 @@ NOT_TAKEN_UP = "what it was changed to cannot be taken up"
 #: Precedes the reason why this machine cannot start a worker's successor.
 NO_SUCCESSOR = "the next worker could not start"
 
+#: Begins the reason of an instance that its branch cannot ask.
+WITHOUT_BROKER = "its process is alive, but its broker does not answer"
+
 
 class ChangeState(StrEnum):
     """Whether a change still has to restart the worker of an instance, and what it waits for."""

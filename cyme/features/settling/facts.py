@@ -121,11 +121,26 @@ class SettlingFacts(UseCases):
             delayed=ledger.reconciliation.lacking_since(inf),
             connected={each.node for each in running},
             connected_ids={each.id for each in running if not each.is_supervised},
-            shared={*self._workers.coverage.shared, *_shared_names(ledger, self._clock.wall())},
+            shared={*self._workers.coverage.shared, *self._shared_names(ledger)},
             silent_names={name for name, it in ledger.outcomes.by_name.items() if it.silent_ends},
             filled={each.name for each in rows if each.depth != 0 and not each.is_missing},
             purged_at=ledger.purged_at,
         )
+
+    def _shared_names(self, ledger: TaskLedger) -> set[str]:
+        """Return the names under which workers have run side by side, unless only one is left."""
+        now = self._clock.wall()
+
+        def may_answer(worker: WorkerRecord) -> bool:
+            # The earlier worker of an instance has had its signal, even if no event has shown that.
+            is_leaving = worker.left_at is not None or self._workers.is_supervised(worker.node)
+            return not (is_leaving or worker.is_silent(now))
+
+        sharing = (each for each in ledger.present_workers(now) if each.shares_name)
+        nodes = Counter(
+            it.node for it in sharing if now - it.seen_at < DEPARTED_AFTER_S or may_answer(it)
+        )
+        return {node for node, count in nodes.items() if count > 1}
 
     def _running(self, broker: Broker, holders: Mapping[str, WorkerRecord]) -> list[RunningWorker]:
         """Return the workers that run. A survey first looks for a holder that has fallen silent."""
@@ -272,16 +287,6 @@ class SettlingFacts(UseCases):
             if (late := self._late_tasks(app, frozenset(each.name for each in own))) is not None:
                 acks_late |= {each.uuid: each.name in late for each in own}
         return acks_late
-
-
-def _shared_names(ledger: TaskLedger, now: float) -> set[str]:
-    """Return the names under which workers have run side by side, unless only one is left."""
-    nodes = Counter(
-        each.node
-        for each in ledger.present_workers(now)
-        if each.shares_name and (now - each.seen_at < DEPARTED_AFTER_S or not each.is_silent(now))
-    )
-    return {node for node, count in nodes.items() if count > 1}
 
 
 def _is_left_by_instance(held: QuietTask, signs: Signs) -> bool:

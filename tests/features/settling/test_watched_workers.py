@@ -209,6 +209,17 @@ def test_a_name_is_shared_only_while_the_earlier_worker_is_there(watch, stays, s
     assert states == [state]
 
 
+def test_a_worker_that_has_shut_down_beside_its_successor_holds_no_verdict_back(watch):
+    old, new = Statement("old"), Statement("new")
+    for statement, is_online in ((old, True), (old, False), (new, True)):
+        beat = WorkerEvent(NODE, watch.clock.wall(), is_online, 0, 600.0, statement=statement)
+        watch.listeners.deliver(BROKER, beat)
+    watch.clock.advance(5)
+    watch.reports("succeeded", "last", statement=old)
+    watch.reports("sent", "a", node="web@pod", name="pay")
+    assert watch.after(12, "a") == ["UNKNOWN"]
+
+
 def test_a_queue_whose_depth_may_be_incomplete_may_hold_a_task(watch):
     watch.reports("sent", "a", node="web@pod", name="pay")
     watch.queue_monitor.depth_doubt = "Cyme could not search all keys"

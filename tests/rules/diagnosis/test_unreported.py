@@ -112,9 +112,14 @@ def test_all_is_well_with_idle_workers_only_while_the_broker_shows_that_nothing_
 
 
 def counting(*periods):
-    """Each period has its seconds, whether mail arrives, and the unreported deliveries a second."""
+    """Each period has its seconds, whether mail arrives, and the unreported deliveries a second.
+
+    After these, it may name workers that start with it.
+    """
     watch, surplus = Watch().start("c@a").wait(30), 0
-    for seconds, arrives, per_s in periods:
+    for seconds, arrives, per_s, *nodes in periods:
+        for node in nodes:
+            watch.start(node)
         for _ in range(seconds // 5):
             for number in range(5 * arrives):
                 uuid, kind = f"{watch.now}-{number}", TaskEventKind.RECEIVED
@@ -148,6 +153,11 @@ def test_a_name_that_has_stopped_is_only_a_question_without_its_deliveries(perio
     found = counting(*periods)
     assert is_well(found)
     assert "whether mail is still sent" in " ".join(found.unknown)
+
+
+def test_the_first_deliveries_to_a_new_worker_are_not_dropped():
+    found = counting((40, True, 0), (5, False, 1), (25, False, 1, "c@b"))
+    assert not found.findings
 
 
 def test_a_broker_that_counts_no_deliveries_leaves_the_question(monkeypatch):

@@ -9,7 +9,7 @@ from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
-from cyme.models.status import InstanceState
+from cyme.models.status import WITHOUT_BROKER, InstanceState
 from cyme.values import replace
 from tests.rules.diagnosis.builders import supervised
 from tests.rules.diagnosis.from_alerts import findings_behind
@@ -48,6 +48,9 @@ def alert(kind, subject="w1", **more):
         (instance("starting", failures=1), False),
         (instance("pending", state_s=61.0), False),
         (instance("backoff"), False),
+        (instance("unknown", reason=f"{WITHOUT_BROKER}: refused"), True),
+        (instance("unknown", reason=f"{WITHOUT_BROKER}: refused", state_s=61.0), False),
+        (instance("unknown"), False),
     ],
 )
 def test_an_instance_that_should_run_and_does_not_is_a_finding(facts, is_well):

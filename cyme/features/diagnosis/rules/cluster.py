@@ -28,7 +28,7 @@ from cyme.features.diagnosis.rules.observations import SILENT_BRANCH_ADVICE, obs
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.rule import Fallback, Rule, statements
 from cyme.models.branches import BranchInfo, BranchState
-from cyme.models.status import InstanceState
+from cyme.models.status import WITHOUT_BROKER, InstanceState
 from cyme.text.words import duration, listed
 from cyme.values import replace
 
@@ -152,6 +152,8 @@ def _is_well(worker: WorkerFacts) -> bool:
         return not worker.failures and worker.state_s <= USUAL_START_S_MAX + worker.loading_s
     if worker.state is InstanceState.STOPPED:
         return not worker.is_enabled
+    if worker.reason.startswith(WITHOUT_BROKER):  # it stays so for some seconds after an outage
+        return worker.state_s <= USUAL_START_S_MAX
     return worker.state is InstanceState.STOPPING
 
 

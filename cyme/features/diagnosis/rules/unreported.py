@@ -172,7 +172,7 @@ def _surplus_since(case: Case, name: NameFacts, absent_rate: float) -> int:
     rates = _surplus_rate(earlier[-1], middle), _surplus_rate(middle, later[-1])
     # A new worker sends no task events at first.
     running = (each for each in facts.workers if each.runs)
-    is_heard = all(it.is_heard and it.state_s > facts.age(middle.at) for it in running)
+    is_heard = all(it.is_heard and it.state_s - SETTLED_S > facts.age(middle.at) for it in running)
     surplus = later[-1].surplus - earlier[-1].surplus
     is_alike = all(least < each < ALIKE * absent_rate for each in rates)
     return surplus if is_heard and is_alike and surplus >= TASKS_MIN else 0

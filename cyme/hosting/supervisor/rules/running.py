@@ -27,7 +27,7 @@ from cyme.hosting.supervisor.rules.state import (
     Stop,
 )
 from cyme.hosting.supervisor.rules.stopping import begin_stop, holds_successor_up, stop_of_silent
-from cyme.models.status import IN_TURN, InstanceState
+from cyme.models.status import IN_TURN, WITHOUT_BROKER, InstanceState
 from cyme.models.workers import Report
 from cyme.values import replace
 
@@ -127,8 +127,7 @@ def without_broker(case: Situation, memory: Memory) -> Memory:
     if case.observed.broker_up is None or memory.state is InstanceState.UNKNOWN:
         return forgiven
     why = f": {case.observed.broker_fault}" if case.observed.broker_fault else ""
-    reason = f"its process is alive, but its broker does not answer{why}"
-    return forgiven.in_state(InstanceState.UNKNOWN, case.now, reason)
+    return forgiven.in_state(InstanceState.UNKNOWN, case.now, WITHOUT_BROKER + why)
 
 
 def answered(case: Situation, memory: Memory, report: Report) -> Decision:
