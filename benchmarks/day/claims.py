@@ -12,7 +12,7 @@ from math import inf
 
 from benchmarks.day.account import Account, Claim
 from benchmarks.day.excuses import CLOSING
-from benchmarks.day.honesty import OF_A_BACKLOG, RETURN_S, has_backlog, is_lost
+from benchmarks.day.honesty import OF_A_BACKLOG, RETURN_S, could_not_go_on, has_backlog, is_lost
 from benchmarks.day.ledger import Attempt, Ledger, worker_name
 from tests.support.days import Fault, FaultKind, Setup
 from tests.support.days.faults import OF_BRANCHES
@@ -34,7 +34,7 @@ _ALERTS = {
     "instance-unresponsive": {"instance-not-running"},
     "queue-unconsumed": {"no-consumer", "instance-not-running"},
     "queue-stuck": {"tasks-stranded", "tasks-doubled", *OF_A_BACKLOG},
-    "tasks-not-run": {"tasks-lost", "workflow-stalled", "tasks-discarded"},
+    "tasks-not-run": {"tasks-lost", "workflow-broken", "workflow-stalled", "tasks-discarded"},
 }
 #: Advice to repeat work, unless it asks for a check first.
 _REPEATS = re.compile(
@@ -110,6 +110,7 @@ def _by_tasks(claim: Claim, ledger: Ledger) -> dict[str, bool]:
         "tasks-doubled": any(len(it.started) > 1 and not it.task.kind.is_broadcast for it in steps),
         "tasks-stranded": bool(ledger.stranded) and ledger.stranded.issuperset(claim.tasks),
         "tasks-lost": all(losses) if named else any(losses),
+        "workflow-broken": any(it.ended and could_not_go_on(it, ledger) for it in steps),
         "workflow-stalled": any(_is_stalled(each, ledger) for each in steps),
     }
 

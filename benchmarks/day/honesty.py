@@ -112,7 +112,7 @@ def _fate(attempts: list[Attempt], ledger: Ledger) -> tuple[str, set[str]]:
         return "waits in a worker", {"PENDING", "RECEIVED", "RETRY"}
     if task_id in ledger.stranded:  # It may have ended, and then it will run again.
         return "Redis keeps", {"PENDING", "RETRY", outcome}
-    if attempts[-1].ended and _could_not_go_on(attempts[-1], ledger):
+    if attempts[-1].ended and could_not_go_on(attempts[-1], ledger):
         return "has ended", {"UNKNOWN", "FAILURE", outcome}
     if attempts[-1].ended:
         return "has ended", {"UNKNOWN", outcome}
@@ -121,7 +121,7 @@ def _fate(attempts: list[Attempt], ledger: Ledger) -> tuple[str, set[str]]:
     return "is gone", {"UNKNOWN"}
 
 
-def _could_not_go_on(attempt: Attempt, ledger: Ledger) -> bool:
+def could_not_go_on(attempt: Attempt, ledger: Ledger) -> bool:
     """Return whether the next step was never sent, in an outage. Celery then fails the task."""
     outages = (each for each in ledger.incidents if each.fault.kind in CLOSING)
     is_cut_off = any(it.began_at <= attempt.ended[-1].at <= it.ended_at for it in outages)

@@ -56,7 +56,9 @@ def test_a_task_that_was_lost_while_cyme_listened_is_named():
     assert wrong(STARTED, "LOST", conclusions=[NAMED]) == []
 
 
-@pytest.mark.parametrize("cause", ["tasks-lost", "tasks-stranded", "workflow-stalled", "partition"])
+@pytest.mark.parametrize(
+    "cause", ["tasks-lost", "tasks-stranded", "workflow-broken", "workflow-stalled", "partition"]
+)
 def test_a_finding_about_a_task_that_has_succeeded_is_false(cause):
     finding = Claim(60, cause, "t", (TASK,))
     assert wrong(ENDED, "SUCCESS", findings=[finding]) == [f"false {cause}"]
