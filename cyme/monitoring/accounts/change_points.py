@@ -11,8 +11,9 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import dropwhile
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, dropwhile
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -31,7 +32,7 @@ from cyme.monitoring.accounts.evidence import (
     with_clean_prior,
 )
 from cyme.monitoring.accounts.kinds import BURST_S, Nature
-from cyme.monitoring.accounts.periods import FINE_PERIODS
+from cyme.monitoring.accounts.periods import FINE_PERIODS, Period, errors_in
 from cyme.monitoring.accounts.precedents import predecessors, since_arrival
 from cyme.monitoring.accounts.record import Account, Kind, Streak
 from cyme.monitoring.accounts.samples import Samples, Sides
@@ -67,7 +68,7 @@ class ChangePoint(Struct, frozen=True, kw_only=True):
 
 def fails_now_and_then(record: Account) -> bool:
     """Return whether both errors and successes are usual for a task."""
-    return sum(each.of(record.kinds).onsets for each in record.periods) >= ERRORS_MIN
+    return errors_in(record.periods, record.kinds).onsets >= ERRORS_MIN
 
 
 # --- every run fails -----------------------------------------------------------------------------
@@ -93,7 +94,7 @@ def only_fails(record: Account, now: float) -> ChangePoint | None:
 
     burst_s = 0.0 if is_new_defect else _burst_s(kind)
     may_be_burst = now - streak.first_at < burst_s or _is_recurring_burst(streak, kind)
-    has_never_worked = not record.succeeded and streak.failed >= ERRORS_MIN
+    has_never_worked = not record.has_succeeded and streak.failed >= ERRORS_MIN
     if may_be_burst and not has_never_worked:
         return None
     return ChangePoint(
@@ -109,16 +110,17 @@ def only_fails(record: Account, now: float) -> ChangePoint | None:
 def _baseline_before(streak: Streak, record: Account) -> Count:
     """Return how many successes the streak's kind had followed, without the streak's own onset."""
     key = streak.kind
-    onsets = sum(each.of((key,)).onsets for each in record.periods)
+    onsets = errors_in(record.periods, (key,)).onsets
     first_key = next(iter(streak.tasks))
     if key == first_key:
         onsets = max(0, onsets - 1)
-    return Count(min(onsets, record.succeeded), record.succeeded)
+    succeeded = record.succeeded
+    return Count(min(onsets, succeeded), succeeded)
 
 
 def _is_long_enough(streak: Streak, record: Account) -> bool:
     tasks = sum(streak.tasks.values())
-    if record.succeeded:
+    if record.has_succeeded:
         return tasks >= ERRORS_MIN or streak.tries >= TRIES_MIN
     # A task that has never succeeded may be polling, or its first retries are not due yet.
     retries = streak.tries - tasks
@@ -148,15 +150,32 @@ class _Candidate(NamedTuple):
     position: int
 
 
-def fails_more(record: Account, key: str, now: float, rise: float = RISE_MIN) -> ChangePoint | None:
-    """Return since when a task fails more often with one kind of error, if it still does."""
-    kind = record.kinds[key]
-    bins = [each.onsets(key) for each in record.periods]
-    candidates = list(_candidates(bins, now, rise))
-    best = max(candidates, default=None)
-    if best is None or best.factor < DECISIVE * len(candidates):
+def fails_more(
+    record: Account, keys: Iterable[str], now: float, rise: float = RISE_MIN
+) -> Iterator[ChangePoint]:
+    """Yield since when a task fails more often with each of some kinds, if it still does."""
+    positions = _positions_of_onsets(record.periods)
+    successes_before = [0, *accumulate([each.succeeded for each in record.periods])]
+    for key in keys:
+        splits = _splits(record.periods, key, positions[key], successes_before, rise)
+        candidates = [
+            _Candidate(bayes_factor(after, before), position)
+            for position, before, after in splits
+            if now - record.periods[position].first_at < DAY_S
+        ]
+        if candidates and (change := _change_point(record, key, candidates, rise)):
+            yield change
+
+
+def _change_point(
+    record: Account, key: str, candidates: Sequence[_Candidate], rise: float
+) -> ChangePoint | None:
+    best = max(candidates)
+    if best.factor < DECISIVE * len(candidates):
         return None
 
+    kind = record.kinds[key]
+    bins = [each.onsets(key) for each in record.periods]
     at = best.position
     baseline = total(bins[:at])
     lasts = outlasts_burst(bins[at:], baseline, _burst_s(kind))
@@ -187,18 +206,41 @@ def _continues_another(record: Account, key: str) -> bool:
     return not any(has_risen(each, failed_before, STRONG) for each in failed)
 
 
-def _candidates(bins: Sequence[Bin], now: float, rise: float) -> Iterator[_Candidate]:
-    """Yield each recent bin with an error from which on the rate is higher."""
-    whole = total(bins)
-    before = Count()
-    for position, each in enumerate(bins):
-        after = Count(whole.hits - before.hits, whole.runs - before.runs)
-        rate_min = before.rate + rise if before.hits else rise / 2
-        is_higher = after.hits >= ERRORS_MIN and after.rate >= rate_min
-        is_recent = now - each.first_at < DAY_S
-        if each.hits and is_recent and is_higher:
-            yield _Candidate(bayes_factor(after, before), position)
-        before = total((before, each))
+def _positions_of_onsets(periods: Sequence[Period]) -> defaultdict[str, list[int]]:
+    """Return the periods with an onset of each kind. Most periods have none."""
+    positions: defaultdict[str, list[int]] = defaultdict(list)
+    for position, period in enumerate(periods):
+        if period.errors:
+            for key, errors in period.errors.items():
+                if errors.onsets:
+                    positions[key].append(position)
+    return positions
+
+
+def _splits(
+    periods: Sequence[Period],
+    key: str,
+    positions: Sequence[int],
+    successes_before: Sequence[int],
+    rise: float,
+) -> Iterator[tuple[int, Count, Count]]:
+    """Yield each position from which on onsets have a higher rate, and the counts on its sides."""
+    onsets = [periods[at].errors[key].onsets for at in positions]
+    hits_after = sum(onsets)
+    if hits_after < ERRORS_MIN:
+        return
+    # As in ``Period.onsets``, an onset is a run also if the success before it is in another period.
+    surplus = [max(0, it - periods[at].succeeded) for at, it in zip(positions, onsets, strict=True)]
+    all_runs = successes_before[-1] + sum(surplus)
+    hits_before = 0
+    for at, hits, surplus_before in zip(positions, onsets, accumulate([0, *surplus]), strict=False):
+        runs_before = successes_before[at] + surplus_before
+        runs_after = all_runs - runs_before
+        rate_min = hits_before / runs_before + rise if hits_before else rise / 2
+        if hits_after >= ERRORS_MIN and hits_after / runs_after >= rate_min:
+            yield at, Count(hits_before, runs_before), Count(hits_after, runs_after)
+        hits_before += hits
+        hits_after -= hits
 
 
 def _goes_on(bins: Sequence[Bin], baseline: Count) -> bool:

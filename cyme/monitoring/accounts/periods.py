@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from math import ceil, log2
-from operator import add
 from typing import Final
 
-from msgspec import Struct, field, structs
+from msgspec import Struct, field
 
 from cyme.monitoring.accounts.evidence import Bin
 from cyme.monitoring.accounts.work import Work
@@ -42,7 +42,13 @@ class Errors(Struct, array_like=True, gc=False):
     seconds: int = 0
 
     def __add__(self, other: Errors) -> Errors:
-        return Errors(*map(add, structs.astuple(self), structs.astuple(other)))
+        return Errors(
+            self.tasks + other.tasks,
+            self.failed + other.failed,
+            self.recovered + other.recovered,
+            self.onsets + other.onsets,
+            self.seconds + other.seconds,
+        )
 
 
 class Period(Struct, array_like=True, gc=False):
@@ -103,7 +109,7 @@ class Period(Struct, array_like=True, gc=False):
         return self.succeeded + sum(each.tasks for each in self.errors.values())
 
     def of(self, kinds: Collection[str]) -> Errors:
-        return sum((self.errors[each] for each in self.errors if each in kinds), Errors())
+        return errors_in((self,), kinds)
 
     def raised(self, kinds: Collection[str]) -> Bin:
         """Return how many of its tasks raised some kinds, also inside a retry."""
@@ -127,6 +133,28 @@ class Period(Struct, array_like=True, gc=False):
         runs = max(self.succeeded, errors.onsets)
         seconds = min(errors.onsets, errors.seconds)
         return Bin(self.first_at, self.last_at, errors.onsets, runs, seconds)
+
+
+def errors_in(periods: Iterable[Period], kinds: Collection[str]) -> Errors:
+    """Return the sum of some kinds of errors in some periods."""
+    errors = Errors()
+    for period in periods:
+        for kind in period.errors:
+            if kind in kinds:
+                errors += period.errors[kind]
+    return errors
+
+
+def failures_in(periods: Iterable[Period]) -> tuple[defaultdict[str, int], int]:
+    """Return how many tasks have failed with each kind, and how many have ended in any way."""
+    failed: defaultdict[str, int] = defaultdict(int)
+    succeeded = 0
+    for period in periods:
+        succeeded += period.succeeded
+        if period.errors:
+            for kind, errors in period.errors.items():
+                failed[kind] += errors.failed
+    return failed, succeeded + sum(failed.values())
 
 
 def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:

@@ -12,7 +12,7 @@ from tests.rules.accounts.story import Story, healthy
 
 def change(story):
     record, now = story.pay, story.now
-    rises = (change_points.fails_more(record, key, now) for key in record.kinds)
+    rises = change_points.fails_more(record, record.kinds, now)
     return change_points.only_fails(record, now) or next(filter(None, rises), None)
 
 

@@ -201,4 +201,4 @@ def test_errors_that_began_on_the_earlier_code_are_no_fault_of_a_release():
 def test_an_earlier_outage_does_not_hide_a_higher_rate():
     story = healthy().old("V" * 600).old("." * 300).old("...V" * 60)
     [key] = story.pay.kinds
-    assert fails_more(story.pay, key, story.now).since > story.now - 300
+    assert next(fails_more(story.pay, [key], story.now)).since > story.now - 300

@@ -111,4 +111,4 @@ def test_an_error_that_was_renamed_and_then_moves_keeps_its_rate():
     story.old("....K" * 20, release=1, place="t.py:9 in pay")
     story.new("....K" * 20, place="bank.py:3 in decline")
     assert story.severity() == "USUAL"
-    assert not any(fails_more(story.pay, key, story.now) for key in story.pay.kinds)
+    assert not any(fails_more(story.pay, story.pay.kinds, story.now))

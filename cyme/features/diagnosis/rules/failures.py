@@ -34,6 +34,7 @@ from cyme.monitoring.accounts.evidence import (
     with_clean_prior,
 )
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
+from cyme.monitoring.accounts.periods import failures_in
 from cyme.monitoring.accounts.record import Kind
 from cyme.monitoring.outcomes import FAILED
 from cyme.text.words import counted, duration, listed
@@ -109,10 +110,9 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
         else:
             yield _finding(facts, name, change)
     # One worker of many hardly raises the rate of the whole app.
-    for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
-        change = change_points.fails_more(record, key, now, rise=0.0)
-        if change and (finding := _of_one_worker(name, change)):
-            yield finding
+    if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs):
+        changes = change_points.fails_more(record, recent, now, rise=0.0)
+        yield from filter(None, (_of_one_worker(name, each) for each in changes))
     yield from _of_copies(facts, name)
 
 
@@ -143,7 +143,7 @@ def _change_points(
     if name.deployed and (kinds or name.errors.streak):
         yield change_points.since_release(name.errors, name.deployed, now)
     yield change_points.only_fails(name.errors, now)
-    yield from (change_points.fails_more(name.errors, key, now) for key in kinds)
+    yield from change_points.fails_more(name.errors, kinds, now)
 
 
 def _is_open(facts: Facts, change: ChangePoint) -> bool:
@@ -302,12 +302,12 @@ def _may_retry(facts: Facts, name: NameFacts, kind: Kind) -> bool:
 def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:
     """Return the error that has failed most tasks lately, unless it always fails so many."""
     record = name.errors
-    lately = [each for each in record.periods if facts.age(each.last_at) < LATELY_S]
-    earlier = [each for each in record.periods if facts.age(each.last_at) >= LATELY_S]
     errors = [key for key, kind in record.kinds.items() if not kind.is_outcome]
-    counts = {key: total(each.failed((key,)) for each in lately) for key in errors}
-    for key in sorted(counts, key=counts.__getitem__)[-1:]:
-        baseline = with_clean_prior(total(each.failed((key,)) for each in earlier))
-        if has_risen(counts[key], baseline, STRONG):
-            return record.kinds[key]
-    return None
+    if not errors:
+        return None
+    now = facts.now
+    failed, ended = failures_in([it for it in record.periods if now - it.last_at < LATELY_S])
+    key = max(reversed(errors), key=failed.__getitem__)
+    before, runs = failures_in([it for it in record.periods if now - it.last_at >= LATELY_S])
+    baseline = with_clean_prior(Count(before[key], runs))
+    return record.kinds[key] if has_risen(Count(failed[key], ended), baseline, STRONG) else None

@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.models.inspection import HeldTask, StoredResults, TaskOptions, WorkerSettings
-from cyme.monitoring.accounts.periods import Errors
+from cyme.monitoring.accounts.periods import Errors, errors_in
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.run_times import RunTimes
 
@@ -121,7 +121,7 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
         return max([self.run_times.least_of_longest_s, *(each.run_s for each in self.runs)])
 
     def errors(self, kind: str) -> Errors:
-        return sum((each.of((kind,)) for each in self.account.periods), Errors())
+        return errors_in(self.account.periods, (kind,))
 
     def options(self) -> Iterator[tuple[ReviewedWorker, TaskOptions]]:
         """Yield how each of its workers has set it up."""
