@@ -10,6 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from cyme.api.metering import collector
 from cyme.api.metering.dashboard import PANELS
 from cyme.api.metering.table import METRICS, MetricKind
+from cyme.greenlets import cooperation
 from cyme.brokers.measures import BrokerMeasures
 from cyme.models.access import Caller, Role
 from cyme.models.limits import LimitUsage
@@ -282,11 +283,13 @@ def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, m
             filled.get("/metrics")
         return len(pauses)
 
+    monkeypatch.setattr(cooperation, "TURN_S", 0.0)
+    monkeypatch.setattr(cooperation, "_turn_ends_at", 0.0)
     before = rounds()
-    for number in range(3 * collector.SAMPLES_PER_BATCH):
+    for number in range(1500):
         worker, name = f"w{number % 500}@b1", f"t{number // 500}"
         ledger.take(TaskEvent(TaskEventKind.SENT, f"u{number}", worker, 1.0, name=name), 1.0)
-    assert rounds() >= before + 2 * 3, "where they are counted, and where they are written"
+    assert rounds() >= before + 2 * 1500, "where they are counted, and where they are written"
 
 
 def test_the_dashboard_has_a_position_for_every_panel(client):
