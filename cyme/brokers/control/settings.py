@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -49,6 +50,7 @@ def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
     )
 
 
+@lru_cache(maxsize=256)  # most tasks have the same options
 def _options(text: str) -> TaskOptions:
     pairs = (each.partition("=") for each in text.split())
     reported = {name: value for name, _, value in pairs}
