@@ -10,7 +10,9 @@ from cyme.brokers.interfaces import Inspections
 from cyme.models.clock import Clock
 from cyme.models.inspection import Holding, WorkerAnswer
 from cyme.models.records import Broker
+from cyme.models.task_events import STARTED
 from cyme.monitoring.reserved import reserved_by_queue
+from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 
@@ -39,7 +41,7 @@ class ReservedCounter:
     ) -> Counter[str]:
         """Return the reserved tasks by queue; ``workers`` has the queues of each node."""
         answers = self._ask(workers, ledger) if may_ask else {}
-        seen = workers_seen(ledger.recents.held(), self._clock.wall())
+        seen = workers_seen(_due(ledger), self._clock.wall())
         counts: Counter[str] = Counter()
         for node, queues in workers.items():
             tasks = seen.get(node, WorkerSeen()).tasks
@@ -52,17 +54,11 @@ class ReservedCounter:
         now = self._clock.monotonic()
         wall = self._clock.wall()
         self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
-        seen = workers_seen(ledger.recents.held(), wall)
+        seen = workers_seen(_due(ledger), wall)
         idle = {
             each.node for each in ledger.present_workers(wall) if each.is_heard and not each.active
         }
-        # A countdown may keep a task in an idle worker for days.
-        holding = {
-            node
-            for node, each in seen.items()
-            if any(task.holding is not Holding.SCHEDULED for task in each.tasks)
-        }
-        unasked = (idle - holding) | self._silent_until.keys()
+        unasked = (idle - seen.keys()) | self._silent_until.keys()
         nodes = sorted(workers.keys() - unasked)[:WORKERS_MAX]
         if not nodes or self._inspections is None:
             return {}
@@ -74,3 +70,8 @@ class ReservedCounter:
         )
         self._silent_until |= dict.fromkeys(set(nodes) - answers.keys(), now + SILENT_S)
         return answers
+
+
+def _due(ledger: TaskLedger) -> list[SeenTask]:
+    """Return the tasks that workers have, except countdowns. Those may wait for days."""
+    return [each for each in ledger.recents.held() if not each.has_eta or each.kind is STARTED]

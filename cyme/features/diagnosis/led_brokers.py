@@ -28,6 +28,8 @@ from cyme.values import replace
 #: Timeout for a whole diagnosis of brokers nearby, in seconds.
 DIAGNOSIS_TIMEOUT_S: Final = 3.0
 
+#: Nobody waits for the periodic diagnosis, so an overloaded branch may finish it this much later.
+OVERTIME_S: Final = 20.0
 
 #: Number of brokers that are diagnosed concurrently.
 AT_A_TIME: Final = 16
@@ -65,7 +67,8 @@ class LedBrokers(UseCases):
             del self._open[place]
             self._checked_at.pop(place, None)
         timeout_s = DIAGNOSIS_TIMEOUT_S + self._broker_facts.allowance_s(led)
-        self.diagnose([replace(each, is_thorough=is_thorough) for each in led], "", timeout_s)
+        asked = [replace(each, is_thorough=is_thorough) for each in led]
+        self.diagnose(asked, "", timeout_s, overtime_s=OVERTIME_S)
         self._diagnosed_at = self._clock.monotonic()
 
     def diagnosed_at(self) -> float:
@@ -87,7 +90,9 @@ class LedBrokers(UseCases):
             if each.may_concern(app) and self._leaders.is_here(each.broker)
         )
 
-    def diagnose(self, asked: Iterable[Asked], task: str, timeout_s: float) -> Diagnosis:
+    def diagnose(
+        self, asked: Iterable[Asked], task: str, timeout_s: float, *, overtime_s: float = 0.0
+    ) -> Diagnosis:
         """Diagnose on this branch; apps that share queues are diagnosed together."""
         alike: dict[object, list[Asked]] = {}
         for each in asked:
@@ -113,7 +118,7 @@ class LedBrokers(UseCases):
             kept = self._open_of(question).unchecked(question.queues, self._clock.wall())
             return replace(_LATE, findings=() if task else kept)
 
-        answers = for_all(questions, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        answers = for_all(questions, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s + overtime_s)
         self._watch_named_queues()
         return together(answers.get(place) or late(each) for place, each in questions.items())
 

@@ -12,10 +12,11 @@ from typing import Any, Final
 from cyme.features.review.rules.inputs import Retried, Run
 from cyme.features.review.rules.mixed_queues import LONG_S
 from cyme.features.tasks.use_cases import TaskReports
+from cyme.greenlets.cooperation import giving_way
 from cyme.models.tasks import TaskState
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.listing.filters import CURED, TaskFilter
-from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 
@@ -43,7 +44,7 @@ class Samples:
 
     def stored_runs(self, accounts: Sequence[Account]) -> list[TaskSighting]:
         """Return the rare runs that matter, which a busy broker soon drops from memory."""
-        times = [(_run_times(each), each) for each in accounts]
+        times = ((all_run_times(each.periods), each) for each in giving_way(accounts))
         rare = [(it, each) for it, each in times if it.longer_than(LONG_S) or _has_held(each)]
         tasks: list[TaskSighting] = []
         longest_first = nlargest(NAMES_MAX, rare, key=lambda pair: pair[0].typical_s)
@@ -78,10 +79,6 @@ class Samples:
 
     def _search(self, app: str, **criteria: Any) -> list[TaskSighting]:
         return self._task_reports.recent(TaskFilter(apps=(app,), **criteria), timeout_s=QUERY_S)
-
-
-def _run_times(account: Account) -> RunTimes:
-    return RunTimes.together(each.work.all_run_times for each in account.periods)
 
 
 def _has_held(account: Account) -> bool:

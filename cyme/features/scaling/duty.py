@@ -28,6 +28,7 @@ from cyme.features.scaling.rules.inputs import GroupLoad, GroupReport, ScalingAc
 from cyme.features.scaling.rules.plan import Memory, ScalingPlan, plan, retirements
 from cyme.features.scaling.steps import WRITE_TIMEOUT_S, ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
+from cyme.greenlets.cooperation import give_way
 from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
 from cyme.peers.duty import Duty
@@ -353,6 +354,7 @@ class Scaler(UseCases):
             state.status_of = question
             state.status = replace(status, obstacle=obstacle, is_blind=True)
             return
+        give_way()
         planned = self._plan(app, question, groups, state)
         steps = planned.steps
         obstacle = ""

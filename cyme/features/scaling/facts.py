@@ -18,16 +18,18 @@ from cyme.features.scaling.question import Question
 from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, Worker
 from cyme.features.scaling.rules.queues import Claim, Remembered, scaled_to_zero, shares
 from cyme.features.scaling.unmanaged import (
+    as_workers,
     group_of,
     namesakes_among,
     queues_of,
-    unmanaged_in,
+    unmanaged_by_group,
     works_for,
 )
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.workers.use_cases import Workers
+from cyme.greenlets.cooperation import giving_way
 from cyme.models.application import Application
 from cyme.models.groups import GROUP, Group, Queues, sorted_queues
 from cyme.models.names import direct_queue, group_name, is_stand_in
@@ -192,14 +194,15 @@ class ScalingFacts(UseCases):
 
         parts = shares(claims, {queue: depths[queue] for queue in unpaused})
         groups = []
-        for claim in claims:
+        by_group = unmanaged_by_group(unmanaged)
+        for claim in giving_way(claims):
             queues = claim.queues
             own = parts[claim.name]
             is_named = claim.name != group_name(queues)
             asked = question.about(queues)
             of_instances = () if is_named else members.get(queues, ())
             workers = [self._worker(app, each, loads, depths, asked) for each in of_instances]
-            workers += unmanaged_in(claim.name, unmanaged, by_id, sum(own.values()))
+            workers += as_workers(by_group[claim.name], by_id, sum(own.values()))
             _, new_slots = self._slots(app, self.model(app, queues), asked)
             if claim.name in elsewhere:  # another program adds workers like its own
                 last_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from cyme.features.scaling.rules.inputs import Worker
@@ -32,12 +32,18 @@ def group_of(worker: RunningWorker) -> str:
     return worker.group if worker.lasting_queues else group_name(worker.shared_queues)
 
 
-def unmanaged_in(
-    group: str, unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad], depth: int
+def unmanaged_by_group(workers: Iterable[RunningWorker]) -> defaultdict[str, list[RunningWorker]]:
+    by_group: defaultdict[str, list[RunningWorker]] = defaultdict(list)
+    for each in workers:
+        by_group[group_of(each)].append(each)
+    return by_group
+
+
+def as_workers(
+    unmanaged: Iterable[RunningWorker], loads: Mapping[str, WorkerLoad], depth: int
 ) -> list[Worker]:
-    """Return the unmanaged workers of a group. One without an answer may be too busy for it."""
-    own = (each for each in unmanaged if group_of(each) == group)
-    return [_unmanaged_worker(each, loads.get(each.id), depth) for each in own]
+    """Describe the unmanaged workers of a group. One without an answer may be too busy for it."""
+    return [_unmanaged_worker(each, loads.get(each.id), depth) for each in unmanaged]
 
 
 def _unmanaged_worker(worker: RunningWorker, load: WorkerLoad | None, depth: int) -> Worker:

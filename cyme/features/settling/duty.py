@@ -141,13 +141,18 @@ class Settling(PeriodicTask):
     def _quiet_tasks(self, collected: Collected, memory: _Memory) -> Iterator[QuietTask]:
         ledger = collected.ledger
         ledger.stored = {each.uuid: each for each in ledger.stored_tasks()}
-        until = self._clock.wall() - doubts.QUIET_S
+        now = self._clock.wall()
+        until = now - doubts.QUIET_S
+        followed_since = self._facts.followed_since(ledger)
         tasks = [*ledger.recents.open(), *ledger.lost_tasks(), *ledger.stored.values()]
         for task in cooperatively(tasks, 10 * TASKS_PER_TURN):
             check = memory.checks.get(task.uuid)
             if check is not None and check.heard != task.heard:
                 del memory.checks[task.uuid]
                 check = None
+            since = followed_since.get(task.worker_id, inf)
+            if check is None and doubts.counts_down(task, since, now):
+                continue
             if task.heard_at < until and not task.waits_again:
                 yield QuietTask(task, check.listed_at if check else -inf)
 

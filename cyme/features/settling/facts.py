@@ -13,6 +13,7 @@ from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
 from cyme.features.limits.use_cases import AppLimits
+from cyme.features.settling.rules.doubts import is_steady
 from cyme.features.settling.rules.inputs import Evidence, QueueContent, QuietTask, Signs, Supervised
 from cyme.features.settling.rules.processes import Process, process_by_signs
 from cyme.features.settling.rules.verdicts import queues_of
@@ -95,6 +96,18 @@ class SettlingFacts(UseCases):
         return self._namespace_of(broker_key(broker)) == key
 
     # --- signs ----------------------------------------------------------------------------------
+
+    def followed_since(self, ledger: TaskLedger) -> dict[str, float]:
+        """Return since when each steady worker is followed, by its id, unless it has a supervisor.
+
+        A supervisor may know of an end before the heartbeats show it.
+        """
+        now = self._clock.wall()
+        return {
+            each.id: max(ledger.ends_missed_at, each.began_at)
+            for each in ledger.present_workers(now)
+            if is_steady(each, now) and self._instance_of(each.node) is None
+        }
 
     def signs(self, collected: Collected, tasks: Sequence[QuietTask]) -> Signs:
         """Return the signs about some tasks. Only the supervisors of their workers are asked."""

@@ -11,6 +11,7 @@ from msgspec import Struct, field
 
 from cyme.monitoring.accounts.evidence import Bin
 from cyme.monitoring.accounts.work import Work
+from cyme.monitoring.performance.run_times import RunTimes, add_buckets
 
 #: A name has at most so many periods. The latest ones are never joined.
 PERIODS_MAX: Final = 240
@@ -155,6 +156,18 @@ def failures_in(periods: Iterable[Period]) -> tuple[defaultdict[str, int], int]:
             for kind, errors in period.errors.items():
                 failed[kind] += errors.failed
     return failed, succeeded + sum(failed.values())
+
+
+def all_run_times(periods: Iterable[Period]) -> RunTimes:
+    """Return the times of all runs in some periods, also of those that have not succeeded."""
+    times = RunTimes()
+    for period in periods:
+        work = period.work
+        times.offset += work.durations_offset
+        add_buckets(times.buckets, work.durations)
+        if work.other_durations:
+            add_buckets(times.buckets, work.other_durations)
+    return times
 
 
 def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:

@@ -85,10 +85,6 @@ class Work(Struct, array_like=True, gc=False):
         return RunTimes(self.durations, self.durations_offset)
 
     @property
-    def all_run_times(self) -> RunTimes:
-        return RunTimes.together((self.run_times, RunTimes(self.other_durations)))
-
-    @property
     def discarded(self) -> int:
         return self.revoked + self.expired + self.ignored
 

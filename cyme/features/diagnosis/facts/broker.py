@@ -38,6 +38,7 @@ from cyme.features.diagnosis.rules.watched import (
 )
 from cyme.features.reachability.brokers import BrokerContacts
 from cyme.features.workers.use_cases import Workers
+from cyme.greenlets.cooperation import give_way
 from cyme.models.alerts import Alert
 from cyme.models.inspection import Failure, Inspection
 from cyme.models.records import Broker, Instance
@@ -58,6 +59,10 @@ GATHER_PART: Final = 0.75
 
 #: The facts need about this many calls of the broker, one after the other.
 CALLS_IN_SERIES: Final = 2
+
+#: The seconds that each name, queue and worker add to a timeout. A diagnosis gives way to other
+#: work, so a busy branch needs many times its processor time.
+SUBJECT_S: Final = 0.003
 
 #: The timeout for workers to answer, in seconds.
 INSPECT_S: Final = 1.2
@@ -108,9 +113,14 @@ class BrokerFactFinder(UseCases):
         self._contacts = contacts
 
     def allowance_s(self, questions: Iterable[Asked]) -> float:
-        """Return how much longer some questions may take because their brokers are distant."""
-        each_call_s = (self._inspections.allowance_s(each.broker) for each in questions)
-        return CALLS_IN_SERIES * max(each_call_s, default=0.0)
+        """Return how much longer some questions may take because of distance and of size."""
+        return max(map(self._allowance_s, questions), default=0.0)
+
+    def _allowance_s(self, asked: Asked) -> float:
+        ledger = self._telemetry.collecting.ledgers().get(asked.key)
+        names = len(ledger.outcomes.by_name) if ledger else 0
+        subjects = names + len(asked.there.queues) + len(asked.there.consumers) + len(asked.watched)
+        return CALLS_IN_SERIES * self._inspections.allowance_s(asked.broker) + SUBJECT_S * subjects
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
@@ -140,10 +150,7 @@ class BrokerFactFinder(UseCases):
         measuring = sources.spawn(self._cluster_facts.recent_memory, running)
         sources.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
         limiting = sources.spawn(
-            self._limit_facts.with_trends,
-            asked.apps,
-            ledger.clocks.tasks(ledger.recents),
-            deadline - began,
+            self._limit_facts.with_trends, asked.apps, ledger, deadline - began
         )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
         queues = self._queue_facts.first_look(asked, stopped)
@@ -160,6 +167,7 @@ class BrokerFactFinder(UseCases):
         everyone = {*(each.name for each in instances), *asked.watched}
         inspected = {asked.name_of(node) for node in (*nodes[:WORKERS_MAX], *watched)}
         unasked = everyone - inspected
+        give_way()
         facts = self._worker_facts.facts(
             asked, ledger, instances, inspection, queues, unasked=unasked
         )
@@ -179,6 +187,7 @@ class BrokerFactFinder(UseCases):
         queues = self._queue_facts.with_strays(
             asked, facts.queues, strays, facts.known_tasks, ledger
         )
+        give_way()
         names = self._outcome_facts.names(
             asked, ledger.outcomes, asked.apps, ledger.clocks.tasks(ledger.recents)
         )
@@ -247,7 +256,7 @@ class BrokerFactFinder(UseCases):
         now = self._clock.wall()
         surveyed = (each for each in self._workers.surveyed() if each.node in asked.watched)
         concerned = [each for each in surveyed if asked.concerns(each.node)]
-        by_node = workers_seen(ledger.recents.held(), now)
+        by_node = workers_seen([each for each in ledger.recents.held() if each.started_at], now)
         return most_doubtful_first(concerned, by_node, self._queue_facts.backlogged())
 
     def _inspect(

@@ -18,7 +18,7 @@ from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.names import direct_queue
 from cyme.models.running_workers import RunningWorker
 from cyme.models.status import InstanceState
-from cyme.monitoring.seen_task import SeenTask
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.values import replace
 
@@ -44,11 +44,14 @@ class LimitFactFinder(UseCases):
         self._rises: Latest[tuple[str, TaskLimit], Rise] = Latest(RISES_MAX)
 
     def with_trends(
-        self, apps: Collection[str], tasks: Iterable[SeenTask], timeout_s: float
+        self, apps: Collection[str], ledger: TaskLedger, timeout_s: float
     ) -> tuple[LimitFacts, ...]:
         """Return the limits of some apps, with how their waiting tasks have developed."""
         limits, _ = self.gather("", apps, is_id=False, timeout_s=timeout_s)
+        if not limits:
+            return ()
         now = self._clock.wall()
+        tasks = ledger.clocks.tasks(ledger.recents)
         done = Counter(each.name for each in tasks if now - (each.ended_at or 0.0) < MINUTE_S)
         trends = []
         for each in limits:

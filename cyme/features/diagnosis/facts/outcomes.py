@@ -25,6 +25,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
 from cyme.features.tasks.accounts import AccountReports
+from cyme.greenlets.cooperation import give_way, giving_way
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
@@ -73,6 +74,7 @@ class OutcomeFactFinder(UseCases):
         locate = cache(self._telemetry.locate)
         received = _received_lately(asked, tasks)
         loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
+        give_way()
         runs = _runs_by_name(asked, outcomes, locate, now)
         periods = self._beat_periods(apps)
         limited = {each.task for app in apps for each in self._limits.in_effect(app)}
@@ -80,13 +82,15 @@ class OutcomeFactFinder(UseCases):
         deployed = {app: _deployed(each) for app, each in latest_first.items()}
         undone = {app: withdrawn(each) for app, each in latest_first.items()}
         gates = {(app, it.gate) for app, each in latest_first.items() for it in each}
-        for name, stats in outcomes.by_name.items():
+        instances: dict[str, str] = {}  # all names share them
+        for name, stats in giving_way(list(outcomes.by_name.items())):
             latest = stats.latest or stats.last
             if not (latest and asked.concerns_task(asked.name_of(latest.worker), latest.queue)):
                 continue
             app = locate(latest.worker_id).app or ""
             errors = self._telemetry.accounts.of(app, name)
-            nodes = {node for kind in errors.kinds.values() for node in kind.workers}
+            nodes = set[str]().union(*(kind.workers for kind in errors.kinds.values()))
+            instances |= {it: locate(it).instance or it for it in nodes.difference(instances)}
             yield NameFacts(
                 name=name,
                 outcomes=stats,
@@ -96,7 +100,7 @@ class OutcomeFactFinder(UseCases):
                 self_sent=loops[name, False] + loops[name, True],
                 repeated=loops[name, True],
                 errors=errors,
-                workers={node: locate(node).instance or node for node in nodes},
+                workers=instances,
                 deployed=deployed.get(app),
                 withdrawn=undone.get(app, frozenset()),
                 is_gate=(app, name) in gates,
@@ -180,7 +184,8 @@ class OutcomeFactFinder(UseCases):
         now = self._clock.wall()
         by_name: dict[str, list[SeenTask]] = {}
         own = self._application_runs.chosen_ids()  # they look like those of a beat
-        for task in tasks:
+        periodic = self.periodic(apps)
+        for task in (each for each in tasks if each.name in periodic):
             if task.uuid not in own and asked.concerns_task(asked.name_of(task.worker), task.queue):
                 by_name.setdefault(task.name, []).append(task)
         schedules = (each for app in sorted(apps) for each in self._records.schedules_of(app))
@@ -259,8 +264,9 @@ def _with_revoked(name: NameFacts, cancelled: Container[str]) -> NameFacts:
 def _received_lately(asked: Asked, tasks: Iterable[SeenTask]) -> Counter[str]:
     """Count the names among the latest tasks of each queue."""
     heads: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=HEAD_MAX))
+    queue_of = cache(asked.queue_of)
     for task in sorted(tasks, key=lambda each: each.received_at or 0.0):
-        heads[asked.queue_of(task.worker, task.queue)].append(task.name)
+        heads[queue_of(task.worker, task.queue)].append(task.name)
     return Counter(chain.from_iterable(heads.values()))
 
 

@@ -16,6 +16,7 @@ from cyme.features.diagnosis.rules.holding import limited
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts
 from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.features.diagnosis.rules.workflows import due_steps
+from cyme.greenlets.cooperation import give_way, giving_way
 from cyme.models.latest import Latest
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
@@ -47,11 +48,11 @@ class ProgressFactFinder(UseCases):
         """Return the facts of a broker with those of its progress."""
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         locate = cache(self._telemetry.locate)
-        tasks = [
-            it for it in ledger.recents if asked.may_concern(locate(it.worker_id).app or it.app)
-        ]
-        tasks = ledger.clocks.tasks(tasks)
-        complete_s = piles.complete_s(facts, ledger.recents)
+        recents = list(ledger.recents)
+        complete_s = piles.complete_s(facts, recents)
+        is_asked = asked.task_filter(lambda task: locate(task.worker_id).app or task.app)
+        tasks = ledger.clocks.tasks(filter(is_asked, recents))
+        give_way()
         polled = partial(self._queue_monitor.polled, asked.broker)
         progress = accounts.by_queue(facts, tasks, polled, complete_s)
         deadline = self._deadlines.after(PEEK_S)
@@ -69,11 +70,14 @@ class ProgressFactFinder(UseCases):
             piles=dict(piles.of_names(facts, tasks, complete_s)),
             ended=accounts.ended_lately(facts, tasks, asked.queues),
             failures=accounts.fresh_failures(ledger.outcomes, facts.now),
-            put_off=accounts.put_off(tasks, facts.now),
-            timed=timed.periods_s(tasks),
-            # The next step of a workflow may wait in any queue.
-            due_steps=self._due_steps(tasks, facts.now) if asked.is_about_all else (),
         )
+        give_way()
+        facts = replace(
+            facts, put_off=accounts.put_off(tasks, facts.now), timed=timed.periods_s(tasks)
+        )
+        give_way()
+        if asked.is_about_all:  # the next step of a workflow may wait in any queue
+            facts = replace(facts, due_steps=self._due_steps(tasks, facts.now))
         workflows = self._workflows[asked.place] = self._workflows.get(asked.place, OpenWorkflows())
         return workflows.added(facts, ledger.recents, None if asked.is_about_all else asked.queues)
 
@@ -107,7 +111,7 @@ class ProgressFactFinder(UseCases):
         locate = cache(self._telemetry.locate)
         steps = (
             workflow_task(each, locate(each.worker_id).app, None)
-            for each in tasks
+            for each in giving_way(tasks)
             if each.plan or each.root or each.parent or each.group
         )
         return tuple(due_steps(steps, now))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct, field
 
@@ -10,6 +10,7 @@ from cyme.brokers.keys import channel_name, queues_at
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker
 from cyme.monitoring.queue_plan import BrokerQueues
+from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 
 
@@ -49,6 +50,12 @@ class Asked(Struct, frozen=True, kw_only=True):
         """Return whether an app may use these queues; true if the app is not known."""
         return not app or self.broker.options.app in {"", app}
 
+    def task_filter(self, app_of: Callable[[SeenTask], str]) -> Callable[[SeenTask], bool]:
+        """Return the same test for tasks. It looks for their apps only if the queues have one."""
+        if not self.broker.options.app:
+            return lambda _task: True
+        return lambda task: self.may_concern(app_of(task))
+
     @property
     def is_about_all(self) -> bool:
         """Whether the question includes every queue on the broker."""
@@ -64,9 +71,8 @@ class Asked(Struct, frozen=True, kw_only=True):
 
     def queue_of(self, node: str, queue: str) -> str:
         """Return the queue of a task. A plain worker does not report it, but may have only one."""
-        own = self.watched.get(node, ())
-        only_one = min(own) if len(own) == 1 else ""
-        return queue or only_one
+        own = () if queue else self.watched.get(node, ())
+        return next(iter(own)) if len(own) == 1 else queue
 
     def consumed_by(self, instance: str) -> frozenset[str]:
         """Return the queues of a watched worker, or of an instance with its direct queue."""

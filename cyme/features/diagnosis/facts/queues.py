@@ -23,10 +23,10 @@ from cyme.models.broker import PolicyLoss
 from cyme.models.inspection import DEFAULT_QUEUE, StrayQueue, StraySearch
 from cyme.models.latest import Latest
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
-from cyme.models.records import App, Broker
+from cyme.models.records import App, Broker, Policy
 from cyme.models.releases import OPEN
-from cyme.models.scaling import Scaling
-from cyme.models.task_events import TaskEventKind
+from cyme.models.scaling import GroupScaling, Scaling
+from cyme.models.task_events import SENT
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
@@ -49,6 +49,8 @@ _LATE: Final = "the broker did not answer in time"
 
 #: A queue that a worker has sent to is tried for this many seconds.
 SENT_S: Final = 600.0
+
+_Groups = Sequence[tuple[Policy, GroupScaling]]
 
 
 class QueueFactFinder(UseCases):
@@ -95,7 +97,7 @@ class QueueFactFinder(UseCases):
                 row = self._look(asked, name)
                 if _was_read(row) or name not in rows:
                     rows[name] = row
-        queues = [self._facts(asked, rows[name]) for name in sorted(rows)]
+        queues = self._facts(asked, [rows[name] for name in sorted(rows)])
         queues += [QueueFacts(name=name, error=_LATE) for name in sorted(to_read - rows.keys())]
         for each in queues:
             if each.depth and each.name not in asked.there.queues:
@@ -129,7 +131,8 @@ class QueueFactFinder(UseCases):
         later = {}
         for each in filled[:QUEUES_MAX]:  # a distant broker has time only for the deepest
             if time.monotonic() < deadline and _was_read(row := self._look(asked, each.name)):
-                later[each.name] = replace(self._facts(asked, row), depth_before=each.depth)
+                [facts] = self._facts(asked, [row])
+                later[each.name] = replace(facts, depth_before=each.depth)
         return [later.get(each.name, each) for each in queues]
 
     def strays(self, asked: Asked, ledger: TaskLedger) -> tuple[Strays, Strays]:
@@ -168,7 +171,7 @@ class QueueFactFinder(UseCases):
 
     def _guesses(self, queues: Sequence[str], ledger: TaskLedger) -> list[str]:
         """Return the names where tasks for some queues may have gone, the likeliest first."""
-        sent = [it.queue for it in ledger.recents if it.kind is TaskEventKind.SENT and it.queue]
+        sent = [it.queue for it in ledger.recents if it.kind is SENT and it.queue]
         since = self._clock.wall() - SENT_S
         sent += (name for name, (_, at) in ledger.destinations.items() if at > since)
         default = [DEFAULT_QUEUE] if queues else []
@@ -224,14 +227,18 @@ class QueueFactFinder(UseCases):
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
         return tuple(sorted(hosts)[:QUEUES_MAX])
 
-    def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
+    def _facts(self, asked: Asked, rows: Sequence[QueueVitals]) -> list[QueueFacts]:
+        groups = {app: group_scalings_of(self._records, app) for app in {it.app for it in rows}}
+        return [self._of_row(asked, row, groups[row.app]) for row in rows]
+
+    def _of_row(self, asked: Asked, row: QueueVitals, groups: _Groups) -> QueueFacts:
         app = self._records.app(row.app)
         kind = asked.broker.kind
         arguments = self._arguments(app, row.name) if app and kind.has_queue_arguments else {}
         length_max = arguments.get("x-max-length")
         ttl_ms = arguments.get("x-message-ttl")
         ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
-        workers_max, group, is_temporary = self._scaling(row.app, row.name)
+        workers_max, group, is_temporary = self._scaling(row.app, row.name, groups)
         release = self._records.release(row.app)
         return QueueFacts(
             name=row.name,
@@ -260,7 +267,7 @@ class QueueFactFinder(UseCases):
             release=release.number if release and release.state in OPEN else None,
         )
 
-    def _scaling(self, app: str, queue: str) -> tuple[int | None, str, bool]:
+    def _scaling(self, app: str, queue: str, groups: _Groups) -> tuple[int | None, str, bool]:
         """Return ``workers_max``, ``group`` and ``has_temporary_bounds`` of a queue's facts."""
         records = self._records
         now = self._clock.wall()
@@ -268,7 +275,7 @@ class QueueFactFinder(UseCases):
             return None, "", False
         scaling = (scaling_of(records, app) or Scaling()).at(now)
         app_max = scaling.bounds.max if scaling.bounds else None
-        for _, group in group_scalings_of(records, app):
+        for _, group in groups:
             if queue in group.queues and (own := group.at(now).bounds):
                 return own.max or app_max, ",".join(group.queues), bool(group.at(now).temporary)
         return app_max, "", bool(scaling.temporary)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from math import inf
 from typing import Final
@@ -37,6 +37,7 @@ from cyme.features.diagnosis.rules.watched import (
 )
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
+from cyme.greenlets.cooperation import give_way
 from cyme.models.inspection import Inspection, RedisInfo
 from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
@@ -97,7 +98,7 @@ class WorkerFactFinder(UseCases):
     ) -> Facts:
         """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
-        tasks = ledger.recents.newest(lambda each: asked.may_concern(self._app_of(each)), TASKS_MAX)
+        tasks = ledger.recents.newest(asked.task_filter(self._app_of), TASKS_MAX)
         tasks = ledger.clocks.tasks(tasks)
         inspection = replace(inspection, workers=ledger.clocks.answers(inspection.workers))
         by_node = workers_seen(tasks, now)
@@ -121,6 +122,7 @@ class WorkerFactFinder(UseCases):
             replace(each, is_asked=each.instance not in unasked and each.instance not in shared)
             for each in workers
         ]
+        give_way()
         apps = asked.apps
         name_of = asked.name_of
         with_stored = [*tasks, *ledger.stored_tasks()]
@@ -187,6 +189,7 @@ class WorkerFactFinder(UseCases):
             has_schedules=any(map(self._records.has_schedules, apps)),
             periodic=self._outcome_facts.periodic(apps),
             doubled=doubled,
+            give_way=give_way,
         )
 
     def _name_of(self, node: str) -> str:
@@ -279,9 +282,12 @@ def _with_done(
     by_name: dict[str, list[WorkerSeen]] = {}
     for node, events in by_node.items():
         by_name.setdefault(asked.name_of(node), []).append(events)
+    consumers: defaultdict[str, set[str]] = defaultdict(set)
+    for worker in workers:
+        for name in worker.queues:
+            consumers[name] |= worker.names
     for queue in queues:
-        names = {name for each in workers if queue.name in each.queues for name in each.names}
-        of_workers = (each for name in names for each in by_name.get(name, ()))
+        of_workers = (each for name in consumers[queue.name] for each in by_name.get(name, ()))
         began = [moment for each in of_workers for moment in each.done_of(queue.name)]
         yield replace(queue, done_lately=len(began), per_minute=per_minute(began, now))
 

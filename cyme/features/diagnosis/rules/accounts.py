@@ -16,6 +16,7 @@ from cyme.features.diagnosis.rules.inputs import (
     Facts,
     FreshFailures,
     PutOff,
+    QueueFacts,
     QueueProgress,
     Removal,
     SlotUse,
@@ -23,7 +24,7 @@ from cyme.features.diagnosis.rules.inputs import (
 )
 from cyme.features.diagnosis.rules.seen import in_trouble, instance_of, last_event_at
 from cyme.models.inspection import Holding
-from cyme.models.task_events import EXPIRED, TaskEventKind
+from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEventKind
 from cyme.monitoring.attempts.record import TRIES_MAX
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
@@ -31,7 +32,8 @@ from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 
 _ENDED: Final = frozenset({TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.REVOKED})
-
+_FAILED: Final = frozenset({TaskEventKind.FAILED, TaskEventKind.REJECTED})
+_MAY_HAVE_DIED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.UNKNOWN})
 
 #: A worker reports a task that it has received within this many seconds.
 RECEIPT_DELAY_S_MAX: Final = 10.0
@@ -39,8 +41,8 @@ RECEIPT_DELAY_S_MAX: Final = 10.0
 #: The id of a task, and when one of its runs began and ended.
 _Run = tuple[str, float, float]
 
-#: By name, the queue of each task and the time of its last event.
-_Times = Mapping[str, Sequence[tuple[str, float]]]
+#: By name and queue, from when on ``SAMPLES_MIN`` of its tasks there have had their last event.
+_Times = Mapping[str, Mapping[str, float]]
 
 
 def by_queue(
@@ -65,24 +67,27 @@ def by_queue(
         for task in worker.tasks
         if task.holding is Holding.RESERVED
     }
-    return {
-        it.name: replace(
-            _progress(facts, grouped[it.name], reserved),
-            pile=piles.of_queue(Case.of(facts, it), grouped[it.name], polled(it.name), known_s),
-            empty_s=_empty_s(polled(it.name)),
-            peak=_peak(facts, grouped[it.name], polled(it.name)),
-            unfallen_s=_unfallen_s(polled(it.name)),
-            unreported=_newest_first(_unreported(facts, it.name, grouped[it.name]), facts.now),
-            use=None
-            if _is_polled(grouped[it.name])
-            else _slot_use(Case.of(facts, it), runs, known_s),
-            removals=tuple(_removals(facts, grouped[it.name], polled(it.name), known_s)),
-            shares=_shares(grouped[it.name], facts.now) if it.depth else {},
-            moved_from=_moved_from(grouped[it.name], by_name(), facts.now) if it.depth else {},
-            batch_s=_batch_s(grouped[it.name], polled(it.name), facts.now),
+
+    def of_queue(queue: QueueFacts) -> QueueProgress:
+        facts.give_way()
+        case = Case.of(facts, queue)
+        own = grouped[queue.name]
+        depths = polled(queue.name)
+        return replace(
+            _progress(facts, own, reserved),
+            pile=piles.of_queue(case, own, depths, known_s),
+            empty_s=_empty_s(depths),
+            peak=_peak(facts, own, depths),
+            unfallen_s=_unfallen_s(depths),
+            unreported=_newest_first(_unreported(facts, queue.name, own), facts.now),
+            use=None if _is_polled(own) else _slot_use(case, runs, known_s),
+            removals=tuple(_removals(facts, own, depths, known_s)),
+            shares=_shares(own, facts.now) if queue.depth else {},
+            moved_from=_moved_from(own, by_name(), facts.now) if queue.depth else {},
+            batch_s=_batch_s(own, depths, facts.now),
         )
-        for it in facts.queues
-    }
+
+    return {each.name: of_queue(each) for each in facts.queues}
 
 
 def _shares(tasks: Iterable[SeenTask], now: float) -> Mapping[str, float]:
@@ -95,10 +100,14 @@ def _shares(tasks: Iterable[SeenTask], now: float) -> Mapping[str, float]:
 
 
 def _times_by_name(grouped: Mapping[str, Sequence[SeenTask]]) -> _Times:
-    times: defaultdict[str, list[tuple[str, float]]] = defaultdict(list)
+    times: defaultdict[str, dict[str, float]] = defaultdict(dict)
     for queue, tasks in grouped.items():
+        by_name: defaultdict[str, list[float]] = defaultdict(list)
         for task in tasks:
-            times[task.name].append((queue, task.at))
+            by_name[task.name].append(task.at)
+        for name, moments in by_name.items():
+            if len(moments) >= SAMPLES_MIN:
+                times[name][queue] = sorted(moments)[SAMPLES_MIN - 1]
     return times
 
 
@@ -106,13 +115,12 @@ def _moved_from(tasks: Iterable[SeenTask], times: _Times, now: float) -> Mapping
     first_at: dict[str, float] = {}
     for task in tasks:
         first_at[task.name] = min(task.received_at or task.at, first_at.get(task.name, now))
-    earlier = Counter(
-        (name, other)
+    return {
+        name: other
         for name, first in first_at.items()
-        for other, at in times[name]
+        for other, at in times[name].items()
         if max(at, now - LATELY_S) < first
-    )
-    return {name: other for (name, other), count in earlier.items() if count >= SAMPLES_MIN}
+    }
 
 
 def _batch_s(
@@ -140,7 +148,7 @@ def _batch_s(
 def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Sequence[_Run]]:
     """Return the runs of the last minute, under the node's name and that of its instance."""
     runs: defaultdict[str, list[_Run]] = defaultdict(list)
-    for task in tasks:
+    for task in (each for each in tasks if each.started_at is not None or each.tries):
         for _, began, ended, _ in task.tries_with_last(now):
             for name in {task.worker, instance_of(task.worker)} if now - ended < MINUTE_S else ():
                 runs[name].append((task.uuid, began, ended))
@@ -149,7 +157,7 @@ def _runs_by_worker(tasks: Iterable[SeenTask], now: float) -> Mapping[str, Seque
 
 def _is_polled(tasks: Iterable[SeenTask]) -> bool:
     """Return whether open tasks have had more tries than they remember, so runs are missing."""
-    return any(each.retries >= TRIES_MAX and not each.is_over for each in tasks)
+    return any(not each.is_over for each in tasks if each.retries >= TRIES_MAX)
 
 
 def _slot_use(
@@ -208,13 +216,9 @@ def _unfallen_s(polled: Sequence[tuple[float, int]]) -> float:
 def _unreported(facts: Facts, queue: str, tasks: Sequence[SeenTask]) -> Iterator[SeenTask]:
     """Yield the tasks that were sent a while ago, and that no worker has reported."""
     since = max(facts.missed_at, facts.now - LATELY_S)
-    for task in tasks:
-        is_unreported = task.is_unreceived and task.queue == queue
-        if (
-            is_unreported
-            and not task.has_eta
-            and since < last_event_at(task) <= facts.now - RECEIPT_DELAY_S_MAX
-        ):
+    sent = (each for each in tasks if each.queue == queue and not each.has_eta)
+    for task in sent:
+        if task.is_unreceived and since < last_event_at(task) <= facts.now - RECEIPT_DELAY_S_MAX:
             yield task
 
 
@@ -239,25 +243,26 @@ def _progress(facts: Facts, tasks: Sequence[SeenTask], reserved: Collection[str]
     # A run that ends with a retry has given its slot to the next task too.
     ends = [each.heard_at for each in tasks if each.kind in _ENDED or each.retries]
     receipts = [each.heard_at for each in tasks if each.uuid in reserved and not each.has_eta]
-    successes = (each.heard for each in tasks if each.kind is TaskEventKind.SUCCEEDED)
-    last_success = max(successes, default=0)
-    failed = (each for each in tasks if each.heard > last_success and _has_failed(each))
-    lately = [each for each in tasks if RECEIPT_DELAY_S_MAX < facts.age(each.at) < LATELY_S]
+    last_success = max([each.heard for each in tasks if each.kind is SUCCEEDED], default=0)
+    failed = [
+        each
+        for each in tasks
+        if (each.kind in _FAILED or each.exception == EXPIRED) and each.heard > last_success
+    ]
+    now = facts.now
+    lately = [each for each in tasks if RECEIPT_DELAY_S_MAX < now - each.at < LATELY_S]
+    in_doubt = [each for each in tasks if each.deaths or each.kind in _MAY_HAVE_DIED]
     return QueueProgress(
         is_announced=bool(lately) and all(each.sent_at is not None for each in lately),
         ended_at=max(ends, default=None),
         reserved_at=min(receipts, default=None),
-        interrupted=_newest_first(filter(_was_cut_off, tasks), facts.now),
+        interrupted=_newest_first(filter(_was_cut_off, in_doubt), facts.now),
         failed=_newest_first(failed, facts.now),
     )
 
 
 def _newest_first(tasks: Iterable[SeenTask], now: float) -> tuple[TroubledTask, ...]:
     return tuple(in_trouble(each, now) for each in sorted(tasks, key=last_event_at, reverse=True))
-
-
-def _has_failed(task: SeenTask) -> bool:
-    return task.kind in {TaskEventKind.FAILED, TaskEventKind.REJECTED} or task.exception == EXPIRED
 
 
 def _was_cut_off(task: SeenTask) -> bool:
@@ -287,13 +292,13 @@ def fresh_failures(outcomes: Outcomes, now: float) -> Mapping[str, FreshFailures
 
 
 def put_off(tasks: Iterable[SeenTask], now: float) -> Mapping[str, PutOff]:
-    """Compare the open tasks of each name with those that have succeeded."""
+    """Compare the open tasks of each name that have retried with those that have succeeded."""
     succeeded: defaultdict[str, list[SeenTask]] = defaultdict(list)
     unfinished: defaultdict[str, list[SeenTask]] = defaultdict(list)
     for task in tasks:
-        if task.kind is TaskEventKind.SUCCEEDED:
+        if task.kind is SUCCEEDED:
             succeeded[task.name].append(task)
-        elif not task.is_over and now - task.heard_at < LATELY_S:
+        elif task.retries and not task.is_over and now - task.heard_at < LATELY_S:
             unfinished[task.name].append(task)
     return {name: _put_off(own, succeeded[name]) for name, own in unfinished.items()}
 

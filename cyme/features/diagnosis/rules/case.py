@@ -167,7 +167,7 @@ class Case(Struct, frozen=True, dict=True):
         # A deploy judges a backlog by itself, and must not wait for this.
         return self.backlog_s < MINUTE_S and not self.queue.release
 
-    @property
+    @cached_property
     def would_drain(self) -> bool:
         """Whether the workers run as usual, and would finish the backlog if its sender stopped."""
         shares = self.progress.shares
@@ -214,12 +214,11 @@ class Case(Struct, frozen=True, dict=True):
         return any(
             task.holding is Holding.RESERVED and task.name not in names for task in held
         ) or any(
-            each.queue == self.queue.name
-            and each.name not in names
+            each.name not in names
             and each.outcomes.arrivals >= SAMPLES_MIN
             and self.facts.age(each.outcomes.arrived_at) > each.outcomes.longest_gap_s
             and bool(self.queue.in_rate)
-            for each in self.facts.names
+            for each in self.facts.names_in(self.queue.name)
         )
 
     @property

@@ -339,7 +339,8 @@ def unknown(case: Case) -> Iterator[str]:
             "consumers)"
         )
     held = (task for each in case.workers for task in each.tasks if case.came_by(task))
-    if (unheld := (queue.hidden or 0) - sum(not each.is_acknowledged for each in held)) > 0:
+    unheld = queue.hidden - sum(not each.is_acknowledged for each in held) if queue.hidden else 0
+    if unheld > 0:
         yield (
             f"when {counted(unheld, 'hidden message')} of {queue.name} will return (no worker "
             "reports them: they are delayed, wait for a backoff, or belong to another worker)"

@@ -153,8 +153,8 @@ def waits_longer(facts: Facts, name: NameFacts, case: Case | None) -> Finding | 
 
 def _fills(facts: Facts, name: NameFacts) -> bool:
     """Return whether most tasks that workers took last from a queue have one name."""
-    total = sum(each.received for each in facts.names if each.queue == name.queue)
-    return name.received >= max(SAMPLES_MIN, FLOOD_PART * total)
+    received = (each.received for each in facts.names_in(name.queue))
+    return name.received >= SAMPLES_MIN and name.received >= FLOOD_PART * sum(received)
 
 
 def _takes_the_slots(case: Case, name: NameFacts) -> bool:
@@ -164,7 +164,7 @@ def _takes_the_slots(case: Case, name: NameFacts) -> bool:
     """
     if shares := case.progress.shares:
         return shares.get(name.name) == max(shares.values())
-    of_queue = (each for each in case.facts.names if each.queue == name.queue)
+    of_queue = case.facts.names_in(name.queue)
     return _slot_s(case, name) > sum(_slot_s(case, each) for each in of_queue if each is not name)
 
 
@@ -206,10 +206,13 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     """Unusually many tasks of one name fill a queue, and those of other names wait behind them."""
     if case is None or not case.waiting or not case.consuming or case.is_taking_batch:
         return None
-    others = [each for each in facts.names if each.queue == name.queue and each is not name]
+    earlier_queue = case.progress.moved_from.get(name.name)
+    fills = _fills(facts, name)
+    if not (earlier_queue or fills):
+        return None  # as for most names; the rest compares each with all others
+    others = [each for each in facts.names_in(name.queue) if each is not name]
     stats = name.outcomes
     usual = [each for each in others if each.outcomes.arrivals >= SAMPLES_MIN]
-    earlier_queue = case.progress.moved_from.get(name.name)
     is_new = facts.age(stats.first_at) <= (case.queue.oldest_s or 0.0) + LASTS_S
     if not (
         usual and _takes_the_slots(case, name) and (is_new or earlier_queue or stats.pace.deviates)
@@ -220,7 +223,7 @@ def floods(facts: Facts, name: NameFacts, case: Case | None) -> Finding | None:
     is_rerouted = (
         earlier_queue and case.progress.pile and case.waited_s >= LASTING_S and not case.may_grow
     )
-    if not (is_rerouted or (_fills(facts, name) and (case.is_overloaded or is_long))):
+    if not (is_rerouted or (fills and (case.is_overloaded or is_long))):
         return None
     half = max(1, case.slots // 2)
     limit = Remedy(RemedyAction.LIMIT_AT_ONCE, name.app, name=name.name, size=half)

@@ -11,7 +11,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cyme.errors import FailureKind
@@ -175,11 +175,21 @@ def diagnose(facts: Facts) -> Diagnosis:
     if trouble is not None:
         gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
-    made = [it for it in statements(RULES, facts) if not silence.rests_on_gap(facts, it)]
+    made = [it for it in statements(_in_turns(facts), facts) if not silence.rests_on_gap(facts, it)]
     whole = together([_summed_up(facts, made), *map(_of_queue, cases_of(facts))])
     whole = _of_task(facts, whole) if facts.task else without_effects(whole)
-    advised = (piles.with_schedule(facts, for_watched(facts, each)) for each in whole.findings)
-    return replace(whole, findings=tuple(advised))
+    return replace(whole, findings=tuple(_advised(facts, each) for each in whole.findings))
+
+
+def _in_turns(facts: Facts) -> Iterator[Rule[Facts]]:
+    for rule in RULES:
+        yield rule
+        facts.give_way()
+
+
+def _advised(facts: Facts, finding: Finding) -> Finding:
+    facts.give_way()
+    return piles.with_schedule(facts, for_watched(facts, finding))
 
 
 def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:

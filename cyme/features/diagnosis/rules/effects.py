@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cyme.features.diagnosis.rules.findings import (
@@ -41,14 +42,20 @@ _EXPLAINS: Final = (
     ({Cause.WAITS_LONGER}, {Cause.FALLING_BEHIND}, "queue"),
     (GENERAL, {Cause.QUEUE_DEEP}, "queue"),
 )
+_SHARED: Final = {shared for _, _, shared in _EXPLAINS}
+
+#: The cause of a finding, one of its fields, and the value of that field.
+_Sign = tuple[Cause, str, object]
 
 
 def without_effects(diagnosis: Diagnosis) -> Diagnosis:
     """Return a diagnosis in which each effect is evidence of its cause."""
     findings = dict(enumerate(diagnosis.findings))
+    causes = _causes_by_sign(diagnosis.findings)
     for number in sorted(findings, reverse=True):
         effect = findings[number]
-        at = next((n for n, each in findings.items() if _explains(each, effect)), None)
+        explaining = (at for sign in _signs_of_causes(effect) for at in causes.get(sign, ()))
+        at = min((each for each in explaining if each != number and each in findings), default=None)
         if at is not None:
             seen = (*findings[at].evidence, Evidence(effect.reason.removesuffix(".")))
             findings[at] = replace(findings[at], evidence=seen)
@@ -56,11 +63,16 @@ def without_effects(diagnosis: Diagnosis) -> Diagnosis:
     return replace(diagnosis, findings=tuple(findings.values()))
 
 
-def _explains(cause: Finding, effect: Finding) -> bool:
-    return cause is not effect and any(
-        cause.cause in causes
-        and effect.cause in effects
-        and getattr(cause, shared)
-        and getattr(cause, shared) == getattr(effect, shared)
-        for causes, effects, shared in _EXPLAINS
-    )
+def _causes_by_sign(findings: Iterable[Finding]) -> dict[_Sign, list[int]]:
+    numbers: dict[_Sign, list[int]] = {}
+    for number, each in enumerate(findings):
+        for shared in _SHARED:
+            if value := getattr(each, shared):
+                numbers.setdefault((each.cause, shared, value), []).append(number)
+    return numbers
+
+
+def _signs_of_causes(effect: Finding) -> Iterator[_Sign]:
+    for causes, effects, shared in _EXPLAINS:
+        if effect.cause in effects:
+            yield from ((cause, shared, getattr(effect, shared)) for cause in causes)

@@ -7,7 +7,7 @@ when the errors have stopped, so many of them stay a finding for a while.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import LASTING_S, MINUTE_S, keeps_failures, running_again
@@ -58,21 +58,21 @@ _OF_PROCESS: Final = re.compile(
 
 
 def failing_tasks(facts: Facts) -> Iterator[Finding]:
-    others = []
-    for name in facts.names:
+    others = set()
+    for name in facts.each_name():
         if finding := next(_findings(facts, name), None):
             yield finding
         else:
-            others.append(name)
+            others.add(name.name)
     yield from _left_behind(facts, others)
 
 
 def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
     """Yield a note on each new error of a release that has come again, and is no finding yet."""
-    for name in facts.names:
+    for name in facts.each_name():
         kinds = name.errors.kinds.values()
         sides = name.deployed
-        recent = {each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S}
+        recent = (each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S)
         if sides and sides.release in recent:
             for severity, samples in compare([name.errors], sides, facts.now):
                 is_open = samples.is_new and severity in {Severity.OPEN, Severity.PENDING}
@@ -82,7 +82,7 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
 
 def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:
     """Yield a note on the failed tasks that a rollback has left behind. A gate is no work."""
-    for name in (each for each in facts.names if not each.is_gate):
+    for name in (each for each in facts.each_name() if each.withdrawn and not each.is_gate):
         periods = (each for each in name.errors.periods if facts.age(each.last_at) < LATELY_S)
         began = [it.first_at for it in periods if it.errors and it.release in name.withdrawn]
         failures = facts.failures.get(name.name)
@@ -260,12 +260,13 @@ def _of_one_worker(name: NameFacts, change: ChangePoint) -> Finding | None:
     return None
 
 
-def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
+def _left_behind(facts: Facts, names: Set[str]) -> Iterator[Finding]:
     """Yield the names that have a large part of many unusual failures, which nobody has retried."""
+    failing = names & facts.failures.keys()
     unusual = [
         (name, kind, facts.failures[name.name])
-        for name in names
-        if name.name in facts.failures and (kind := _unusual_kind(facts, name))
+        for name in facts.each_name()
+        if name.name in failing and (kind := _unusual_kind(facts, name))
     ]
     counts = [failures.failed for _, _, failures in unusual]
     if sum(counts) < MANY_FAILURES:

@@ -71,7 +71,8 @@ class OpenFindings:
         keys = set(map(_key, findings))
         missed = [each for each in self._open if _key(each.finding) not in keys]
         unasked = [each for each in missed if not _is_asked(each.finding, queues)]
-        lasting = [it for it in missed if it not in unasked and _lasts(it, facts, findings)]
+        asked = (each for each in missed if _is_asked(each.finding, queues))
+        lasting = [each for each in asked if _lasts(each, facts, findings)]
 
         kept = Diagnosis(findings=tuple(each.aged(facts.now) for each in lasting))
         whole = without_effects(together([replace(fresh, findings=findings), kept]))

@@ -31,8 +31,8 @@ TASKS_MIN: Final = SAMPLES_MIN
 
 
 def _standing(facts: Facts) -> Iterator[tuple[NameFacts, PutOff, float]]:
-    """Yield the names that have open tasks, with the seconds since one of theirs has ended."""
-    for name in facts.names:
+    """Yield the names whose open tasks retry, with the seconds since one of theirs has ended."""
+    for name in facts.each_name():
         if name.name in facts.put_off and (idle_s := facts.idle_s(name.name)) >= STANDSTILL_S:
             yield name, facts.put_off[name.name], idle_s
 

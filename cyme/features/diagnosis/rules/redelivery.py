@@ -97,6 +97,7 @@ def visibility_timeout(case: Case) -> Verdict:
     for worker in case.consuming:
         if worker.keeps_messages:
             continue
+        own_limit_s = _limit_s(case, worker)
         for task in worker.tasks:
             if task.is_acknowledged or not case.came_by(task):
                 continue
@@ -106,7 +107,7 @@ def visibility_timeout(case: Case) -> Verdict:
             is_doubled = min(deliveries, copies[task.uuid]) > 1 and not case.facts.dropped
             if is_doubled and worker.model.published_queues:  # each worker gets a broadcast once
                 is_doubled = sum(each.uuid == task.uuid for each in worker.tasks) > 1
-            limit_s = task.visibility_timeout_s or _limit_s(case, worker)
+            limit_s = task.visibility_timeout_s or own_limit_s
             if _held_s(case, task) > limit_s or is_doubled:
                 return _redelivered(case, worker, task, deliveries)
     return f"no task exceeds the visibility_timeout of {case.facts.kind.name}"

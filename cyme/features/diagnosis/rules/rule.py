@@ -58,13 +58,15 @@ Rule = Callable[[F], Iterable[Statement | Fallback]]
 def statements(rules: Iterable[Rule[F]], facts: F) -> list[Statement]:
     """Apply rules in their order."""
     made: list[Statement] = []
+    earlier: list[Finding] = []
     for rule in rules:
-        earlier = [each for each in made if isinstance(each, Finding)]
-        for each in rule(facts):
-            if not isinstance(each, Fallback):
-                made.append(each)
-            elif not any(map(each.unless, earlier)):
-                made.append(each.statement)
+        own = [
+            each.statement if isinstance(each, Fallback) else each
+            for each in rule(facts)
+            if not (isinstance(each, Fallback) and any(map(each.unless, earlier)))
+        ]
+        made += own
+        earlier += (each for each in own if isinstance(each, Finding))
     return made
 
 
@@ -79,6 +81,7 @@ def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule[Facts]:
 
     def rule(facts: Facts) -> Iterator[Statement]:
         for case in (each for each in cases_of(facts) if not each.queue.is_paused):
+            facts.give_way()
             for verdict in filter(None, (check(case) for check in checks)):
                 yield RuledOut(verdict) if isinstance(verdict, str) else in_queue(case, verdict)
 
@@ -92,7 +95,7 @@ def for_each_name(
 
     def rule(facts: Facts) -> Iterator[Finding]:
         cases = {each.queue.name: each for each in cases_of(facts)}
-        for name in facts.names:
+        for name in facts.each_name():
             yield from filter(None, (check(facts, name, cases.get(name.queue)) for check in checks))
 
     return rule

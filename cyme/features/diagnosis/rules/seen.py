@@ -222,10 +222,10 @@ def self_sent(tasks: Collection[SeenTask], now: float) -> Iterator[tuple[str, bo
     Each comes with whether it repeats the call of its last ``_SENDERS_MIN`` senders.
     """
     by_id = {task.uuid: task for task in tasks}
-    for task in tasks:
+    for task in [each for each in tasks if each.parent and not each.has_eta]:
         parent = by_id.get(task.parent, task)
         is_recent = now - (task.received_at or 0.0) < LOOP_S
-        if parent is not task and parent.name == task.name and is_recent and not task.has_eta:
+        if parent is not task and parent.name == task.name and is_recent:
             yield task.name, _repeats_senders(task, by_id)
 
 

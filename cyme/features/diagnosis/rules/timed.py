@@ -15,6 +15,7 @@ from functools import partial
 from heapq import nlargest
 from itertools import islice, pairwise
 from math import inf
+from operator import attrgetter
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -52,7 +53,7 @@ def periods_s(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
     by_name: defaultdict[str, list[SeenTask]] = defaultdict(list)
     for task in (each for each in tasks if each.received_at is not None):
         by_name[task.name].append(task)
-    latest = (nlargest(TASKS_MIN, own, lambda it: it.received_at or 0) for own in by_name.values())
+    latest = (nlargest(TASKS_MIN, own, attrgetter("received_at")) for own in by_name.values())
     return {own[0].name: period_s for own in latest if (period_s := _period_s(own))}
 
 
@@ -97,7 +98,7 @@ def stopped_timers(facts: Facts) -> Iterator[Question | Fallback]:
     """Yield a finding for the timers of an app that have stopped together, or else questions."""
     empty = {each.queue.name for each in cases_of(facts) if not (each.queue.depth or each.limited)}
     by_app: defaultdict[str, list[_Timer]] = defaultdict(list)
-    for name in facts.names:
+    for name in facts.each_name():
         if period_s := facts.timed.get(name.name) or _period_in_account(name):
             by_app[name.app].append(_Timer(name, period_s))
     for app, timers in by_app.items():

@@ -192,9 +192,8 @@ def _absent(case: Case) -> list[NameFacts]:
         return []
     return [
         each
-        for each in case.facts.names
-        if each.queue == case.queue.name
-        and (stats := each.outcomes).arrivals >= STEADY_MIN
+        for each in case.facts.names_in(case.queue.name)
+        if (stats := each.outcomes).arrivals >= STEADY_MIN
         and stats.arrived_at - stats.first_at >= LASTING_S
         and case.facts.age(stats.arrived_at) > max(STANDSTILL_S, FACTOR * stats.longest_gap_s)
     ]
@@ -238,7 +237,7 @@ def outcomes_missing(case: Case) -> Verdict:
     nodes = {name for it in case.consuming if not it.has_known_settings for name in it.names}
     tasks = [
         task
-        for name in facts.names
+        for name in facts.silent_names
         if name.name in facts.longest_s
         for task in _ended_silently(facts, name)
         if task.worker in nodes
@@ -275,7 +274,7 @@ def unreceived_tasks(facts: Facts) -> Iterator[Doubt]:
 
 def silent_ends(facts: Facts) -> Iterator[Fallback]:
     """Running workers have ended many tasks of one name, and have sent no event for that."""
-    for name in facts.names:
+    for name in facts.silent_names:
         if len(tasks := _ended_silently(facts, name)) < TASKS_MIN:
             continue
         more = " or more" if len(tasks) >= CASUALTIES_MAX else ""

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.periods import Period, all_run_times
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.accounts.worker_counts import WorkerCounts
@@ -44,7 +44,7 @@ class TaskSides(Struct, frozen=True, kw_only=True):
         return max((min(it.lasted_s, it.seen_at - self.since) for it in polls), default=0.0)
 
     def earlier_run_times(self) -> RunTimes:
-        return RunTimes.together(each.work.all_run_times for each in self.baseline)
+        return all_run_times(self.baseline)
 
     def usual_longest_s(self) -> float:
         """Return the longest earlier duration that is no outlier."""

@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.models.inspection import HeldTask, StoredResults, TaskOptions, WorkerSettings
-from cyme.monitoring.accounts.periods import Errors, errors_in
+from cyme.monitoring.accounts.periods import Errors, all_run_times, errors_in
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.run_times import RunTimes
 
@@ -55,7 +55,7 @@ class Retried(NamedTuple):
     left_out: int = 0
 
 
-class ReviewedWorker(Struct, frozen=True):
+class ReviewedWorker(Struct, frozen=True, dict=True):
     """A worker that has reported its settings.
 
     Attributes:
@@ -69,6 +69,13 @@ class ReviewedWorker(Struct, frozen=True):
     @property
     def name(self) -> str:
         return self.facts.instance
+
+    @cached_property
+    def tasks_by_name(self) -> Mapping[str, Sequence[HeldTask]]:
+        by_name: dict[str, list[HeldTask]] = {}
+        for task in self.facts.tasks:
+            by_name.setdefault(task.name, []).append(task)
+        return by_name
 
 
 class BeatEntry(NamedTuple):
@@ -113,23 +120,28 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
     @cached_property
     def run_times(self) -> RunTimes:
         """Those of all its runs, also of failures."""
-        return RunTimes.together(each.work.all_run_times for each in self.account.periods)
+        return all_run_times(self.account.periods)
 
     @cached_property
     def longest_s(self) -> float:
         """The length that its longest ended run has certainly had."""
         return max([self.run_times.least_of_longest_s, *(each.run_s for each in self.runs)])
 
+    @cached_property
+    def longest_countdown_s(self) -> float:
+        """The longest time for which one of its ``runs`` has waited at a worker for its ETA."""
+        return max((each.ready_at - each.received_at for each in self.runs), default=0.0)
+
     def errors(self, kind: str) -> Errors:
-        return errors_in(self.account.periods, (kind,))
+        return errors_in(self.account.periods if kind in self.account.kinds else (), (kind,))
 
     def options(self) -> Iterator[tuple[ReviewedWorker, TaskOptions]]:
         """Yield how each of its workers has set it up."""
         for worker in self.workers:
             yield worker, worker.settings.tasks[self.name]
 
-    def held_by(self, worker: ReviewedWorker) -> list[HeldTask]:
-        return [each for each in worker.facts.tasks if each.name == self.name]
+    def held_by(self, worker: ReviewedWorker) -> Sequence[HeldTask]:
+        return worker.tasks_by_name.get(self.account.name, ())
 
 
 class ReviewFacts(Struct, frozen=True, kw_only=True):

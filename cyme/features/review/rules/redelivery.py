@@ -52,9 +52,8 @@ class _Hold(NamedTuple):
 
 def _hold(facts: ReviewFacts, task: ReviewedTask, worker: ReviewedWorker) -> _Hold:
     held = task.held_by(worker)
-    countdowns_s = [each.ready_at - each.received_at for each in task.runs]
-    countdowns_s += [each.eta - facts.now for each in held if each.eta]
-    longest = _Hold(max(countdowns_s, default=0.0), is_countdown=True)
+    countdowns_s = [each.eta - facts.now for each in held if each.eta]
+    longest = _Hold(max([task.longest_countdown_s, *countdowns_s]), is_countdown=True)
     if not worker.settings.tasks[task.name].acks_late:
         return longest
     running_s = [facts.broker.age(it.began_at) for it in held if it.holding is Holding.ACTIVE]

@@ -36,6 +36,7 @@ def for_each_task(rule: TaskRule) -> Rule:
         if not facts.tasks:
             yield Doubt("Cyme has seen no task yet")
         for task in facts.tasks:
+            facts.broker.give_way()
             yield rule(facts, task)
 
     return check
@@ -52,6 +53,7 @@ def for_each_task_with_workers(rule: TaskRule) -> Rule:
         elif not facts.workers:
             yield Doubt("no worker runs, and only workers know the options of their tasks")
         for task in facts.tasks:
+            facts.broker.give_way()
             if task.workers:
                 yield rule(facts, task)
 

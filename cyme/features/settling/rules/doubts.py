@@ -24,6 +24,20 @@ OVERDUE_S: Final = 30.0
 PAUSE_S_MAX: Final = 300.0
 
 
+def is_steady(worker: WorkerRecord, now: float) -> bool:
+    """Return whether the heartbeats of a worker show that it runs."""
+    return worker.beats and worker.left_at is None and not worker.is_silent(now)
+
+
+def counts_down(task: SeenTask, followed_since: float, now: float) -> bool:
+    """Return whether a task just waits for its ETA, which a large fleet has many of for days.
+
+    Args:
+        followed_since: From when on its worker is steady, and none of its events is missing.
+    """
+    return task.kind is RECEIVED and task.heard_at >= followed_since and (task.due_at or 0.0) > now
+
+
 def has_lost_its_worker(held: QuietTask, signs: Signs) -> bool:
     """Return whether the process of a task seems to have ended. That cannot wait for a pause."""
     is_held = held.task.kind is STARTED or held.task.kind is RECEIVED

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from math import inf
 
@@ -51,6 +51,10 @@ class Rollout(Struct, frozen=True):
     title: str
     began_at: float
     ended_at: float
+
+
+def _go_on() -> None:
+    """Give way to nothing."""
 
 
 class Facts(Struct, frozen=True, kw_only=True, dict=True):
@@ -102,6 +106,8 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
         rollouts: By app, the latest first.
         timed: By name, the interval in seconds of the tasks that have come as from a timer.
         piles: By name, the rise of runs that should not overlap so often.
+        give_way: Lets the branch do other work. The account and the outcomes of a name may change
+            meanwhile, so a rule calls it only between two names or queues.
     """
 
     now: float
@@ -169,6 +175,29 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
     rollouts: Mapping[str, Sequence[Rollout]] = field(default_factory=dict)
     timed: Mapping[str, float] = field(default_factory=dict)
     piles: Mapping[str, Pile] = field(default_factory=dict)
+    give_way: Callable[[], None] = _go_on
+
+    def each_name(self) -> Iterator[NameFacts]:
+        """Yield the names to a rule that has much to do for each."""
+        for name in self.names:
+            self.give_way()
+            yield name
+
+    def names_in(self, queue: str) -> Sequence[NameFacts]:
+        """Return the names whose latest task has come through a queue."""
+        return self._names_by_queue.get(queue, ())
+
+    @cached_property
+    def _names_by_queue(self) -> Mapping[str, Sequence[NameFacts]]:
+        by_queue: dict[str, list[NameFacts]] = {}
+        for each in self.names:
+            by_queue.setdefault(each.queue, []).append(each)
+        return by_queue
+
+    @cached_property
+    def silent_names(self) -> Sequence[NameFacts]:
+        """The names whose tasks have ever ended without an event."""
+        return [each for each in self.names if each.outcomes.silent_ends]
 
     @cached_property
     def workers_by_queue(self) -> Mapping[str, Sequence[WorkerFacts]]:

@@ -114,7 +114,7 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
         is_followed = self.runs and self.is_heard and not self.is_asked
         return self.answer is not None or self.is_silent or is_followed
 
-    @property
+    @cached_property
     def tasks(self) -> tuple[HeldTask, ...]:
         """Its tasks, from its own answer or else from its events."""
         return self.seen if self.answer is None else self.answer.tasks_with(self.seen)

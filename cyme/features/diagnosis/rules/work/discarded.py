@@ -29,7 +29,7 @@ REVOKED_ADVICE: Final = (
 
 
 def discarded_tasks(facts: Facts) -> Iterator[Fallback]:
-    for name in facts.names:
+    for name in facts.each_name():
         if facts.age(name.errors.last_at) >= LATELY_S:
             continue
         latest = (each.work for each in name.errors.periods[-LATEST_PERIODS:])

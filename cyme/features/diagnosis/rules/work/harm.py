@@ -25,7 +25,7 @@ from cyme.features.diagnosis.rules.seen import instance_of
 from cyme.features.diagnosis.rules.work.lost_work import PROVEN_S, LostWork, judged
 from cyme.monitoring.accounts.evidence import ERRORS_MIN, Count
 from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.share_changes import ShareChange, higher_share
+from cyme.monitoring.accounts.share_changes import LATEST_PERIODS, ShareChange, higher_share
 from cyme.monitoring.outcomes import CASUALTIES_MAX, RETURN_S, Casualty
 from cyme.text.words import counted, duration, listed
 from cyme.values import replace
@@ -175,8 +175,10 @@ def _last(facts: Facts, name: NameFacts, tasks: Sequence[Casualty]) -> Evidence:
 def cured_errors(facts: Facts) -> Iterator[Fallback]:
     """Many more tasks of a name than before succeed only at a retry."""
     behind = {each.queue.name for each in cases_of(facts) if each.is_overloaded}
-    for name in facts.names:
+    for name in facts.each_name():
         if not name.errors.kinds or facts.age(name.errors.last_at) >= LATELY_S:
+            continue
+        if not any(each.succeeded_at_retry for each in name.errors.periods[-LATEST_PERIODS:]):
             continue
         if change := higher_share(name.errors.periods, _cured):
             for each in judged(facts, _of_cures(name, change, is_behind=name.queue in behind)):

@@ -84,6 +84,7 @@ class _App(Struct, frozen=True, dict=True):
     def parents(self) -> Mapping[str, Sequence[Account]]:
         parents: dict[str, list[Account]] = {}
         for record in self.records:
+            self.facts.give_way()
             for child in {name for each in record.periods for name in each.work.sent}:
                 parents.setdefault(child, []).append(record)
         return parents
@@ -150,7 +151,7 @@ def stopped_tasks(facts: Facts) -> Iterator[Fallback]:
         for app, records in facts.records.items()
         if any(facts.age(each.last_at) < LATELY_S for each in records)
     }
-    for name in (each for each in facts.names if each.app in apps):
+    for name in (each for each in facts.each_name() if each.app in apps):
         app = apps[name.app]
         changes = (_unsent(app, name, each) for each in app.parents.get(name.name, ()))
         unsent = max(filter(None, changes), key=lambda it: it.is_proven, default=None)
