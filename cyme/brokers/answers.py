@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec import structs
 
@@ -66,10 +66,25 @@ _ERROR_CHARS_MAX = 300
 _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 
+class Registered(NamedTuple):
+    """The tasks of a worker, by their names.
+
+    Attributes:
+        limits: The rate limit of each; empty for none.
+        silent: Those that send no events.
+        acks_late: Whether each is acknowledged only at its end, if the worker reports that.
+    """
+
+    limits: Mapping[str, str]
+    silent: frozenset[str]
+    acks_late: Mapping[str, bool]
+
+
 def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
     """Return a worker's answer from its replies, which are keyed by command."""
     active, reserved, scheduled = (held_tasks(replies.get(each), each) for each in Holding)
-    limits_by_task = registered_tasks(replies.get("registered"))
+    registered = registered_in(replies.get("registered"))
+    limits_by_task = registered.limits if registered else {}
     stats = replies.get("stats")
     return WorkerAnswer(
         queues=queue_names(replies.get("active_queues")),
@@ -86,14 +101,14 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         broker_faults=broker_faults(stats),
         keeps_messages=isinstance(stats, Mapping) and stats.get(KEEPS_KEY) is True,
         disabled_additions=_disabled_additions(stats),
-        own_count=own_count(stats, replies.get("registered")),
-        eventless=_eventless(stats, replies.get("registered")),
+        own_count=own_count(stats, registered),
+        eventless=_eventless(stats, registered),
         missing=frozenset(each for each in Holding if not isinstance(replies.get(each), list)),
     )
 
 
-def _eventless(stats: object, registered: object) -> dict[str, int]:
-    silent = _silent_tasks(tuple(map(str, registered))) if isinstance(registered, list) else ()
+def _eventless(stats: object, registered: Registered | None) -> dict[str, int]:
+    silent = registered.silent if registered else ()
     begun = {name: count for name, count in tasks_begun(stats).items() if name in silent}
     return begun | _counts(stats, HANDED_KEY)
 
@@ -222,11 +237,13 @@ def _counts(stats: object, key: str) -> dict[str, int]:
     return {name: count for name, count in pairs if isinstance(count, int)}
 
 
-def own_count(stats: object, registered: object) -> OwnCount | None:
+def own_count(stats: object, registered: Registered | None) -> OwnCount | None:
     """Return a worker's count of started tasks; None unless its answers have all that it needs."""
-    match stats, registered:
-        case {"total": {}, "pid": int(pid), "clock": str(clock), "uptime": int(uptime_s)}, list():
-            silent = _silent_tasks(tuple(map(str, registered)))
+    match stats:
+        case {"total": {}, "pid": int(pid), "clock": str(clock), "uptime": int(uptime_s)} if (
+            registered
+        ):
+            silent = registered.silent
         case _:
             return None
     if not clock.isdecimal():
@@ -262,32 +279,25 @@ def _outbox(stats: object) -> OutboxReport | None:
     return OutboxReport(**values)
 
 
-@lru_cache(maxsize=32)
-def _silent_tasks(lines: tuple[str, ...]) -> frozenset[str]:
-    matches = map(_REGISTERED.match, lines)
-    return frozenset(each["name"] for each in matches if each and each["events"] in _FALSE)
+def registered_in(reply: object) -> Registered | None:
+    """Read an answer to ``registered``; None if it is no list."""
+    return _registered(tuple(map(str, reply))) if isinstance(reply, list) else None
+
+
+@lru_cache(maxsize=32)  # most workers of a fleet have the same tasks, and then share the names
+def _registered(lines: tuple[str, ...]) -> Registered:
+    tasks = [each for each in map(_REGISTERED.match, lines) if each]
+    return Registered(
+        limits={each["name"]: each["limit"] or "" for each in tasks},
+        silent=frozenset(each["name"] for each in tasks if each["events"] in _FALSE),
+        acks_late={each["name"]: each["late"] not in _FALSE for each in tasks if each["late"]},
+    )
 
 
 def registered_tasks(reply: object) -> Mapping[str, str]:
     """Return the tasks in an answer to ``registered``, each with its rate limit if it has one."""
-    return _registered(tuple(map(str, reply)) if isinstance(reply, list) else ())
-
-
-@lru_cache(maxsize=32)  # most workers of a fleet have the same tasks, and then share the names
-def _registered(lines: tuple[str, ...]) -> Mapping[str, str]:
-    matches = map(_REGISTERED.match, lines)
-    return {each["name"]: each["limit"] or "" for each in matches if each}
-
-
-def late_acknowledgements(reply: object) -> Mapping[str, bool]:
-    """Return whether each task in an answer to ``registered`` is acknowledged only at its end."""
-    return _late(tuple(map(str, reply)) if isinstance(reply, list) else ())
-
-
-@lru_cache(maxsize=32)
-def _late(lines: tuple[str, ...]) -> Mapping[str, bool]:
-    matches = map(_REGISTERED.match, lines)
-    return {each["name"]: each["late"] not in _FALSE for each in matches if each and each["late"]}
+    registered = registered_in(reply)
+    return registered.limits if registered else {}
 
 
 def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
@@ -297,13 +307,13 @@ def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
     return [
         _held(request, holding, each.get("eta"))
         for each in _maps(reply)
-        if isinstance(request := each.get("request"), Mapping)
+        if isinstance(request := each.get("request"), dict)
     ]
 
 
 def unlisted_tasks(reply: object) -> int:
     """Return how many tasks a brief answer to ``scheduled`` only counts."""
-    return sum(number_in(each, UNLISTED_KEY) or 0 for each in _maps(reply))
+    return sum(number_in(each, UNLISTED_KEY) or 0 for each in _maps(reply) if UNLISTED_KEY in each)
 
 
 def active_tasks(
@@ -318,15 +328,13 @@ def active_tasks(
     }
 
 
-def _maps(reply: object) -> Iterator[Mapping[str, object]]:
-    for each in reply if isinstance(reply, Sequence) else ():
-        if isinstance(each, Mapping):
-            yield each
+def _maps(reply: object) -> list[Mapping[str, object]]:
+    return [each for each in reply if isinstance(each, dict)] if isinstance(reply, Sequence) else []
 
 
 def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> HeldTask:
     delivery = reply.get("delivery_info")
-    delivery = delivery if isinstance(delivery, Mapping) else {}
+    delivery = delivery if isinstance(delivery, dict) else {}
     began = reply.get("time_start")
     pid = reply.get("worker_pid")
     shown = str(reply.get("name"))
@@ -336,7 +344,7 @@ def _held(reply: Mapping[str, object], holding: Holding, eta: object = None) -> 
         name=name,
         shadow="" if shown == name else shown,
         holding=holding,
-        began_at=float(began) if isinstance(began, int | float) else None,
+        began_at=float(began) if isinstance(began, (int, float)) else None,
         eta=moment_of(eta),
         queue=str(delivery.get("routing_key") or ""),
         is_acknowledged=reply.get("acknowledged") is True,

@@ -23,8 +23,8 @@ def test_a_task_is_acknowledged_late_or_early_only_if_its_worker_says_so():
     late = "mail [rate_limit=1/m send_events=True acks_late=True]"
     early = "quiet [send_events=False acks_late=False]"
     registered = [late, early, "old [send_events=True]"]
-    assert answers.late_acknowledgements(registered) == {"mail": True, "quiet": False}
-    assert answers.late_acknowledgements({"error": "no"}) == {}
+    assert answers.registered_in(registered).acks_late == {"mail": True, "quiet": False}
+    assert answers.registered_in({"error": "no"}) is None
 
 
 def test_what_is_strange_is_not_known():
@@ -47,7 +47,7 @@ def test_tasks_without_events_are_counted_apart():
 
 
 def test_a_worker_with_an_odd_clock_has_no_count():
-    assert answers.own_count({**STATS, "clock": "soon"}, []) is None
+    assert answers.own_count({**STATS, "clock": "soon"}, answers.registered_in([])) is None
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,9 @@ def test_a_worker_with_an_odd_clock_has_no_count():
     ],
 )
 def test_an_outbox_is_known_only_from_a_report(report, outbox):
-    assert answers.own_count({**STATS, OUTBOX_KEY: report}, []).outbox == outbox
+    assert (
+        answers.own_count({**STATS, OUTBOX_KEY: report}, answers.registered_in([])).outbox == outbox
+    )
 
 
 @pytest.mark.parametrize("stats", [None, "error", []])

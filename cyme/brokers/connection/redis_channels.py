@@ -23,6 +23,7 @@ from kombu.utils.json import loads
 from cyme.brokers.connection.redis_layouts import Layouts, reply_lists
 from cyme.brokers.connection.redis_pauses import PatientConnection
 from cyme.brokers.priorities import Layout, layout_in
+from cyme.greenlets.cooperation import give_way
 
 #: A blocking read lasts at most and at least this many seconds. Redis takes 0 for no limit.
 BLOCKING_READ_TIMEOUT_S = 1
@@ -193,5 +194,7 @@ class ListReader:
         self._blocked = None
         self._pool.release(blocked)
         self._is_behind = len(messages) > BATCH_MAX
-        for message in messages:
+        for number, message in enumerate(messages):
+            if number:  # each answer of a large application takes a millisecond
+                give_way()
             self._on_message(self._channel.Message(loads(message), channel=self._channel))

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import msgspec
-from kombu.utils.json import loads
+from kombu.utils.json import loads, object_hook
 from msgspec import Struct
 
 from cyme.errors import NotSupported
@@ -54,7 +54,9 @@ def read(message: Serialized) -> object:
     try:
         if message.content_type == _FORMS["msgpack"][0]:
             return msgspec.msgpack.decode(message.body)
-        value = loads(message.body)
+        # The hook restores kombu's own types, and is called for every object.
+        hook = object_hook if b"__type__" in message.body else None
+        value = loads(message.body, object_hook=hook)
         return storable(value) if may_be_unstorable(message.body) else value
     except (TypeError, RecursionError) as exc:
         raise ValueError(str(exc)) from exc

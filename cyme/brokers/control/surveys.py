@@ -21,14 +21,13 @@ from cyme.brokers.answers import (
     fanout_queue_names,
     held_tasks,
     lasting_queue_names,
-    late_acknowledgements,
     layout,
     missing_additions,
     own_count,
     paused_queue_names,
     pool_name,
     queue_names,
-    registered_tasks,
+    registered_in,
     slots,
     tasks_begun,
 )
@@ -62,6 +61,7 @@ from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
 from cyme.errors import BrokerUnavailable, still_loading
+from cyme.greenlets.cooperation import giving_way
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import worker_id_of
@@ -203,7 +203,7 @@ class CelerySurveys:
                 stats.answers.get(node),
                 active.answers.get(node),
             )
-            for node, answer in queues.answers.items()
+            for node, answer in giving_way(list(queues.answers.items()))
             if node in registered.answers
         }
 
@@ -350,9 +350,10 @@ def _profile(
     figures: Mapping[str, Any] = stats if isinstance(stats, Mapping) else {}
     pid = figures.get("pid")
     uptime = figures.get("uptime")
+    tasks = registered_in(registered)
     return WorkerProfile(
         queues=queue_names(queues),
-        registered=tuple(registered_tasks(registered)),
+        registered=tuple(tasks.limits) if tasks else (),
         slots=slots(stats),
         pid=pid if isinstance(pid, int) else None,
         uptime_s=float(uptime) if isinstance(uptime, int | float) else None,
@@ -363,10 +364,10 @@ def _profile(
         announcement=announcement(stats),
         missing_additions=tuple(sorted(missing_additions(stats))),
         broker_faults=broker_faults(stats),
-        own_count=own_count(stats, registered),
+        own_count=own_count(stats, tasks),
         paused_queues=paused_queue_names(queues),
         published_queues=fanout_queue_names(queues) if broker.kind is REDIS else (),
-        acks_late=late_acknowledgements(registered),
+        acks_late=tasks.acks_late if tasks else {},
         has_broadcast=bool(fanout_queue_names(queues)),
     )
 
