@@ -23,13 +23,14 @@ from typing import Any, Final
 import msgspec
 
 from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.rows import execute
 from cyme.monitoring.history.search import reading
 from cyme.monitoring.performance import spans
 from cyme.monitoring.performance.runs import Run, Series, earlier_run
 from cyme.monitoring.performance.spans import Selection
 from cyme.monitoring.performance.summaries import (
     MEASURES,
-    Extreme,
+    Details,
     Summary,
     Sums,
     Totals,
@@ -52,19 +53,33 @@ _ADDED_TOTALS: Final = ", ".join(
 _KEY: Final = 'name, app, "release", at'
 _IS_ROW: Final = f"({_KEY}) = (?, ?, ?, ?)"
 _SUMMARIES: Final = f"SELECT {_KEY}, details, {_TOTALS} FROM totals JOIN details USING ({_KEY})"
-_INSERT_TOTALS: Final = (
-    f"INSERT OR REPLACE INTO totals ({_KEY}, {_TOTALS}) "
-    f"VALUES ({', '.join('?' * (4 + len(_COUNTS) + len(_SUMS)))})"
-)
+
+
+def _plus_excluded(column: str) -> str:
+    """Return the SQL that adds a new row to a stored one. The largest of no runs is null."""
+    new = f"excluded.{column}"
+    if column.endswith("largest"):
+        return f"{column} = coalesce(max({column}, {new}), {column}, {new})"
+    return f"{column} = {column} + {new}"
+
+
+_ADD_TOTALS: Final = f"""
+INSERT INTO totals ({_KEY}, {_TOTALS}) VALUES {{}}
+ON CONFLICT ({_KEY}) DO UPDATE SET {", ".join(map(_plus_excluded, (*_COUNTS, *_SUMS)))}
+"""
+
+_STORED_DETAILS: Final = f"""
+WITH wanted (number, {_KEY}) AS (VALUES {{}})
+SELECT number, details FROM wanted CROSS JOIN details USING ({_KEY})
+"""
 
 _EARLIER_TASKS: Final = f"""
 SELECT {COLUMNS} FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
 WHERE position < ? ORDER BY position DESC LIMIT {EARLIER_MAX}
 """
 
-_Details = tuple[dict[str, dict[int, int]], dict[str, list[Extreme]]]
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(_Details).decode
+_decode: Final = msgspec.msgpack.Decoder(Details).decode
 
 #: A series, and the beginning of one of its steps.
 Step = tuple[Series, int]
@@ -106,20 +121,22 @@ def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
     for run in runs:
         if run.at >= kept_since:
             steps[run.series, step_of(int(run.at))].append(run)
-    for step, some in steps.items():
-        _add(db, step, [summary_of(some)])
+    _add(db, {step: summary_of(some) for step, some in steps.items()})
 
 
-def _add(db: sqlite3.Connection, step: Step, parts: Sequence[Summary]) -> None:
-    key = _key(step)
-    stored = [_summary(row) for row in db.execute(f"{_SUMMARIES} WHERE {_IS_ROW}", key)]
-    every = [*stored, *parts]
-    totals, histograms, extremes = every[0] if len(every) == 1 else added_summaries(every)
-    runs, failed, retried, *sums = totals
-    values = chain.from_iterable(sums)
-    db.execute(_INSERT_TOTALS, (*key, runs, failed, retried, *values))
-    details = _encode((histograms, extremes))
-    db.execute("INSERT OR REPLACE INTO details VALUES (?, ?, ?, ?, ?)", (*key, details))
+def _add(db: sqlite3.Connection, added: Mapping[Step, Summary]) -> None:
+    keys = list(map(_key, added))
+    stored = dict(execute(db, _STORED_DETAILS, ((at, *key) for at, key in enumerate(keys))))
+    totals_rows = []
+    details_rows = []
+    for at, (key, summary) in enumerate(zip(keys, added.values(), strict=True)):
+        runs, failed, retried, *sums = summary.totals
+        totals_rows.append((*key, runs, failed, retried, *chain.from_iterable(sums)))
+        details = _decode(stored[at]) if at in stored else Details({}, {})
+        details.add(summary)
+        details_rows.append((*key, _encode(details)))
+    execute(db, _ADD_TOTALS, totals_rows)
+    execute(db, "INSERT OR REPLACE INTO details VALUES {}", details_rows)
 
 
 def _widen_steps(db: sqlite3.Connection, now: float) -> bool:
@@ -133,8 +150,7 @@ def _widen_steps(db: sqlite3.Connection, now: float) -> bool:
         wider[series, spans.step_of(at, coarser)].append(_summary(row))
     for table in ("totals", "details"):
         db.executemany(f"DELETE FROM {table} WHERE {_IS_ROW}", [row[:4] for row in rows])
-    for step, parts in wider.items():
-        _add(db, step, parts)
+    _add(db, {step: added_summaries(parts) for step, parts in wider.items()})
     return len(rows) < MOVED_MAX
 
 

@@ -15,13 +15,15 @@ Laws:
 
 from __future__ import annotations
 
-import json
 import re
 import sqlite3
+import string
 from collections.abc import Sequence
 from contextlib import closing
 from functools import cache
 from typing import Final, NamedTuple
+
+import msgspec
 
 from cyme.monitoring.positions import POSITION_MAX, moment_at
 from cyme.monitoring.values.matching import folded
@@ -57,6 +59,16 @@ UNINDEXED: Final = f"is_indexed IS NULL AND {HAS_TEXT}"
 WITH_GAP: Final = "(instr(args, '...') OR instr(kwargs, '...'))"
 
 _TERM: Final = re.compile(r"[0-9]+|[^\W0-9_]+")
+
+
+def _spaces_except(kept: bytes) -> bytes:
+    """Return a table for ``bytes.translate`` that turns all other bytes into spaces."""
+    return bytes(each if each in kept else ord(" ") for each in range(256))
+
+
+_ONLY_DIGITS: Final = _spaces_except(string.digits.encode())
+#: In UTF-8, each byte of a character beyond ASCII is 128 or more.
+_ONLY_LETTERS: Final = _spaces_except(string.ascii_letters.encode() + bytes(range(128, 256)))
 
 _NEW_PART: Final = """
 CREATE VIRTUAL TABLE words_{} USING fts5(
@@ -162,7 +174,7 @@ def _span_with_s(part: Part, position: int) -> float:
 
 def _newest_unindexed(db: sqlite3.Connection, first: int, until: int) -> list[tuple[int, str]]:
     (tasks,) = db.execute(_NEWEST_UNINDEXED, (first, until, TASKS_AT_ONCE)).fetchone()
-    return sorted(json.loads(tasks), reverse=True)
+    return sorted(msgspec.json.decode(tasks, type=list[tuple[int, str]]), reverse=True)
 
 
 def _new_part(db: sqlite3.Connection, position: int) -> Part:
@@ -176,28 +188,48 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
     """Add tasks to a part. FTS5 is quick only if their positions rise."""
     first, _ = tasks[0]
     last, _ = tasks[-1]
-    terms = {position: _TERM.findall(folded(text)) for position, text in tasks}
-    entries = json.dumps({position: " ".join(each) for position, each in terms.items()})
+    terms, words = terms_of([text for _, text in tasks])
+    positions = [position for position, _ in tasks]
     db.execute(
         f"INSERT INTO {part.table} (rowid, words)"
         " SELECT CAST(key AS INTEGER), value FROM json_each(?)",
-        (entries,),
+        (_json(dict(zip(positions, terms, strict=True))),),
     )
-    distinct = set().union(*terms.values())
-    words = [each for each in distinct if not _is_number(each)]
     db.execute(
         "INSERT INTO vocabulary SELECT value, ? FROM json_each(?) WHERE true"
         " ON CONFLICT (word) DO UPDATE SET last = excluded.last WHERE last < excluded.last",
-        (last, json.dumps(words)),
+        (last, _json(words)),
     )
     db.execute(
         "UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))",
-        (json.dumps(list(terms)),),
+        (_json(positions),),
     )
     db.execute(
         "UPDATE word_parts SET first = min(first, ?), last = max(last, ?), chars = ? WHERE id = ?",
         (first, last, chars, part.id),
     )
+
+
+def terms_of(texts: Sequence[str]) -> tuple[list[str], set[str]]:
+    """Return the terms of each text with spaces between them, and the words of all texts.
+
+    ``_TERM`` is slow, and tasks repeat their words. So the texts are split at ASCII characters
+    first, and it reads each distinct piece once.
+    """
+    encoded = [text.encode() for text in texts]
+    pieces = [set(each.translate(_ONLY_LETTERS).split()) for each in encoded]
+    spelled = {
+        piece: " ".join(_TERM.findall(folded(piece.decode()))) for piece in set().union(*pieces)
+    }
+    terms = []
+    for text, own in zip(encoded, pieces, strict=True):
+        numbers = b" ".join(text.translate(_ONLY_DIGITS).split()).decode()
+        terms.append(" ".join([numbers, *map(spelled.__getitem__, own)]))
+    return terms, set(" ".join(spelled.values()).split())
+
+
+def _json(value: object) -> str:
+    return msgspec.json.encode(value).decode()
 
 
 def remove_unused(db: sqlite3.Connection) -> None:

@@ -15,7 +15,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from math import exp2, floor, log2
 from typing import Final, NamedTuple
 
@@ -74,7 +74,7 @@ def count_run(buckets: dict[int, int], run_s: float, runs: int = 1) -> float:
     return runs * (place - bucket - 0.5)
 
 
-def add_buckets(buckets: dict[int, int], others: dict[int, int]) -> None:
+def add_buckets(buckets: dict[int, int], others: Mapping[int, int]) -> None:
     for bucket, runs in others.items():
         buckets[bucket] = buckets.get(bucket, 0) + runs
 

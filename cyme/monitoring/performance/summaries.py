@@ -10,16 +10,18 @@ Laws:
 from __future__ import annotations
 
 from bisect import bisect
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
-from heapq import nlargest
 from math import ceil, inf, sqrt
-from operator import attrgetter, itemgetter, mul
-from typing import Final, NamedTuple
+from operator import itemgetter, mul
+from typing import Final, NamedTuple, TypeVar
 
-from cyme.monitoring.performance.run_times import RunTimes
+from msgspec.structs import astuple
+
+from cyme.monitoring.performance.run_times import RunTimes, add_buckets
 from cyme.monitoring.performance.runs import Run
+
+T = TypeVar("T", bound=tuple[float, float, str])
 
 #: The figures of a run. They are fields of ``Run`` and of ``Totals``.
 MEASURES: Final = ("wait_s", "run_s", "cpu_s", "peak_bytes", "kept_bytes")
@@ -59,6 +61,9 @@ class Sums(NamedTuple):
     def variance(self) -> float:
         """The variance of the samples, of which there must be two."""
         return max(0.0, self.squares - self.total**2 / self.samples) / (self.samples - 1)
+
+
+_NO_SUMS: Final = Sums()
 
 
 class Totals(NamedTuple):
@@ -117,6 +122,19 @@ class Summary(NamedTuple):
         return None
 
 
+class Details(NamedTuple):
+    """The histograms and the extremes of a ``Summary`` while parts are added to them."""
+
+    histograms: dict[str, dict[int, int]]
+    extremes: dict[str, list[Extreme]]
+
+    def add(self, part: Summary) -> None:
+        for measure, counts in part.histograms.items():
+            add_buckets(self.histograms.setdefault(measure, {}), counts)
+        for measure, runs in part.extremes.items():
+            self.extremes[measure] = _highest((*self.extremes.get(measure, ()), *runs))
+
+
 class Bar(NamedTuple):
     """The runs whose value is at least ``low``, and below ``high``."""
 
@@ -126,28 +144,35 @@ class Bar(NamedTuple):
 
 
 def summary_of(runs: Sequence[Run]) -> Summary:
-    columns = {name: list(map(attrgetter(name), runs)) for name in Run.__struct_fields__}
-    sums: dict[str, Sums] = {}
-    histograms: dict[str, Counter[int]] = {}
+    columns = dict(zip(Run.__struct_fields__, zip(*map(astuple, runs), strict=True), strict=False))
+    sums = []
+    histograms: dict[str, dict[int, int]] = {}
     extremes: dict[str, list[Extreme]] = {}
     for measure in MEASURES:
-        column = columns[measure]
-        values = [value for value in column if value is not None]
-        if not values:
+        column = columns.get(measure, ())
+        if column.count(None) == len(column):
+            sums.append(_NO_SUMS)
             continue
+        values = [value for value in column if value is not None]
         squares = sum(map(mul, values, values))
-        sums[measure] = Sums(len(values), float(sum(values)), float(squares), float(max(values)))
+        sums.append(Sums(len(values), float(sum(values)), float(squares), float(max(values))))
         if measure in DISTRIBUTED:
-            histograms[measure] = Counter(map(_bucket_of, values))
+            counts = histograms[measure] = {}
+            for bucket in map(_bucket_of, values):
+                counts[bucket] = counts.get(bucket, 0) + 1
         if measure in RANKED:
             each_run = zip(column, columns["at"], columns["uuid"], strict=True)
-            highest = nlargest(EXTREMES_MAX, filter(itemgetter(0), each_run))
-            extremes[measure] = [Extreme(*each) for each in highest]
-    if whole_waits := sum(columns["is_wait_whole"]):
-        histograms[WHOLE_WAITS] = Counter({0: whole_waits})
-    failed = sum(columns["has_failed"])
-    retried = sum(columns["is_retried"])
-    return Summary(Totals(len(runs), failed, retried, **sums), histograms, extremes)
+            highest = _highest(filter(itemgetter(0), each_run))
+            extremes[measure] = list(map(Extreme._make, highest))
+    if whole_waits := sum(columns.get("is_wait_whole", ())):
+        histograms[WHOLE_WAITS] = {0: whole_waits}
+    failed = sum(columns.get("has_failed", ()))
+    retried = sum(columns.get("is_retried", ()))
+    return Summary(Totals(len(runs), failed, retried, *sums), histograms, extremes)
+
+
+def _highest(runs: Iterable[T]) -> list[T]:
+    return sorted(runs, reverse=True)[:EXTREMES_MAX]
 
 
 def added_totals(parts: Collection[Totals]) -> Totals:
@@ -174,15 +199,10 @@ def _added_sums(parts: Iterable[Sums]) -> Sums:
 
 
 def added_summaries(parts: Collection[Summary]) -> Summary:
-    histograms: dict[str, Counter[int]] = {}
-    extremes: dict[str, list[Extreme]] = {}
+    details = Details({}, {})
     for part in parts:
-        for measure, counts in part.histograms.items():
-            histograms.setdefault(measure, Counter()).update(counts)
-        for measure, runs in part.extremes.items():
-            extremes.setdefault(measure, []).extend(runs)
-    highest = {measure: nlargest(EXTREMES_MAX, runs) for measure, runs in extremes.items()}
-    return Summary(added_totals([each.totals for each in parts]), histograms, highest)
+        details.add(part)
+    return Summary(added_totals([each.totals for each in parts]), *details)
 
 
 def bars_of(counts: Mapping[int, int], bars_max: int) -> list[Bar]:
