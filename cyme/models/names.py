@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Iterable
+from functools import lru_cache
 
 from cyme.errors import InvalidRequest
 
@@ -107,6 +108,7 @@ def as_name(text: str) -> str:
     return "-".join([*words, f"{zlib.crc32(ascii(text).encode()):08x}"])
 
 
+@lru_cache(maxsize=4_096)  # each event is asked several times
 def worker_id_of(node: str, process: str | int | None) -> str:
     """Return the id of a worker at its broker, given the identity that it states or its pid."""
     return f"{node}#{process}" if process else node

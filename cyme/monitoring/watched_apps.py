@@ -53,6 +53,7 @@ class WatchedApps:
 
     Attributes:
         own: The watch's own app; None if the branch watches no workers.
+        changes: Grows whenever the app of a worker may have changed.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class WatchedApps:
         default_broker: Broker,
     ) -> None:
         self.own = own
+        self.changes = 0
         self._records = records
         self._find_application = find_application
         self._namespace_of = namespace_of
@@ -98,10 +100,12 @@ class WatchedApps:
             return
         if worker not in self._claims:
             self._add_namesake(worker)
+        self.changes += self._claims.get(worker) != (app, key)
         self._claims[worker] = _Claim(app, key)
         is_new = bool(app) and app not in self._is_accepted
         if is_new and len(self._is_accepted) < ANNOUNCED_MAX and key not in self._apps_elsewhere:
             self._is_accepted[app] = self._accepts(app)
+            self.changes += 1
 
     def _add_namesake(self, worker: str) -> None:
         node = node_of(worker)
@@ -113,6 +117,7 @@ class WatchedApps:
 
     def review(self) -> None:
         """Read the records again, which may have changed."""
+        self.changes += 1
         self._review_brokers()
         announced = {each.app for each in self._claims.values()} & self._is_accepted.keys()
         self._is_accepted = {name: self._accepts(name) for name in announced}

@@ -16,7 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
-from typing import Final, NamedTuple
+from typing import Final
 
 from msgspec import Struct
 
@@ -59,7 +59,7 @@ _REST_OF_KEY: Final = re.compile(r"""[\w.-]{0,64}|[\w .-]{0,64}\\*['"]""")
 _PLURAL: Final = re.compile("[sS](?![a-z])")
 
 
-class Unmasked(Struct, frozen=True):
+class Unmasked(Struct, frozen=True, gc=False):
     """Texts of one task that may contain secrets. An empty one is not known."""
 
     args: str = ""
@@ -71,7 +71,7 @@ class Unmasked(Struct, frozen=True):
     __repr__ = object.__repr__
 
 
-class Masked(NamedTuple):
+class Masked(Struct, frozen=True, gc=False):
     """Those texts without their secrets. ``hidden`` has the secrets of the arguments."""
 
     args: str

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from datetime import datetime
 from functools import lru_cache, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -55,8 +55,6 @@ from cyme.worker_protocol.commands import (
     TYPES_AT_BROKER,
 )
 
-T = TypeVar("T")
-
 RETRIES_MAX: Final = 1_000_000
 FOLLOWERS_MAX: Final = 50
 IDENTITY_CHARS_MAX: Final = 32
@@ -65,6 +63,7 @@ ETA_MAX: Final = 2**37  # in the year 6325, so that every reply can write it as 
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _OWN_TYPES: Final = {at_broker: own for own, at_broker in TYPES_AT_BROKER.items()}
+_NAMES_WITHOUT_ARGUMENTS: Final = frozenset({None, QUEUED_URL_TASK})
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
 
 
@@ -81,8 +80,7 @@ def events_of(
     stated = _statement(first.cyme_statement) if first.cyme_statement else NO_STATEMENT
     # First, because the app decides whether arguments are shown.
     note_app(_worker_id(first, stated), stated.app)
-    events = [_event(each, stated, now, text, shows_arguments) for each in batch]
-    return [event for event in events if event is not None]
+    return [it for raw in batch if (it := _event(raw, stated, now, text, shows_arguments))]
 
 
 @lru_cache(maxsize=1_024)  # a worker repeats it in each message
@@ -98,14 +96,6 @@ def _statement(raw: RawStatement) -> Statement:
 
 def _worker_id(raw: RawEvent, stated: Statement) -> str:
     return worker_id_of(raw.hostname[:NODE_CHARS_MAX], stated.identity or raw.pid)
-
-
-def read_safely(decode: Callable[[Any], T], data: object) -> T:
-    """Decode data. Raises ``ValueError`` if it is nested too deeply."""
-    try:
-        return decode(data)
-    except RecursionError as exc:
-        raise ValueError("a message that is nested too deeply") from exc
 
 
 def _event(
@@ -178,22 +168,21 @@ def _unmasked(
     shows_arguments: Callable[[str], bool],
 ) -> Unmasked | None:
     """Return the texts of an event that users may see; None if it has none."""
-    has_arguments = raw.args and (raw.cyme_task or raw.name) not in {None, QUEUED_URL_TASK}
-    has_values = has_arguments or kind is SUCCEEDED
-    is_shown = has_values and shows_arguments(_worker_id(raw, stated))
+    args = kwargs = result = exception = traceback = ""
+    has_arguments = raw.args and (raw.cyme_task or raw.name) not in _NAMES_WITHOUT_ARGUMENTS
+    is_shown = (has_arguments or kind is SUCCEEDED) and shows_arguments(_worker_id(raw, stated))
     if not (is_shown or raw.exception or raw.expired or raw.traceback):
         return None
-    texts = {}
     if is_shown and has_arguments:
-        texts["args"] = cut(_text(raw.cyme_args or raw.args, text), VALUE_CHARS_MAX)
-        texts["kwargs"] = cut(_text(raw.cyme_kwargs or raw.kwargs, text), VALUE_CHARS_MAX)
+        args = cut(_text(raw.cyme_args or raw.args, text), VALUE_CHARS_MAX)
+        kwargs = cut(_text(raw.cyme_kwargs or raw.kwargs, text), VALUE_CHARS_MAX)
     if is_shown and kind is SUCCEEDED:
-        texts["result"] = cut(_text(raw.result, text), VALUE_CHARS_MAX)
+        result = cut(_text(raw.result, text), VALUE_CHARS_MAX)
     if raw.exception or raw.expired:
-        texts["exception"] = exception_of(raw)
+        exception = exception_of(raw)
     if raw.traceback:
-        texts["traceback"] = frames_of(raw.traceback)
-    return Unmasked(**texts)
+        traceback = frames_of(raw.traceback)
+    return Unmasked(args, kwargs, result, exception, traceback)
 
 
 def _return(raw: RawEvent, at: float) -> TaskEvent | None:
@@ -259,7 +248,7 @@ def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskE
 
 def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
     """Decode a raw field as a string; empty if it is missing or no string."""
-    value = read_safely(read, raw) if raw else ""
+    value = read(raw) if raw else ""
     return value if isinstance(value, str) else ""
 
 

@@ -12,17 +12,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgpack
 import msgspec
 
-from cyme.brokers.events.conversion import (
-    events_of,
-    is_own_type,
-    read_safely,
-)
+from cyme.brokers.events.conversion import events_of, is_own_type
 from cyme.brokers.events.own_states import own_fields
 from cyme.brokers.events.raw_events import RawEvent, salvaged
 from cyme.models.task_events import (
@@ -46,6 +42,9 @@ TEXT_CHARS_MAX: Final = 64 * 1024
 
 _MSGPACK_TYPE: Final = "application/x-msgpack"
 _ZERO_BYTE: Final = b"\\u0000"
+
+#: A decoder raises the second for a message that is nested too deeply.
+_REFUSALS: Final = (ValueError, RecursionError)
 
 
 class _Properties(msgspec.Struct):
@@ -99,9 +98,9 @@ def events_in_envelope(
     if len(data) > 2 * MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
     try:
-        envelope = read_safely(_envelope.decode, data)
-    except ValueError:  # its headers name the worker, and may have an odd character too
-        envelope = _envelope.decode(msgspec.json.encode(read_safely(_lenient_envelope, data)))
+        envelope = _envelope.decode(data)
+    except _REFUSALS:  # its headers name the worker, and may have an odd character too
+        envelope = _envelope.decode(msgspec.json.encode(_read_safely(_lenient_envelope, data)))
     decoder = _base64_body if envelope.properties.body_encoding == "base64" else _plain_body
     body = decoder.decode(envelope.body)
     return events_in(body, envelope.content_type, now, shows_arguments, on_unreadable, note_app)
@@ -127,30 +126,46 @@ def events_in(
     Raises:
         ValueError: The message contains something other than events.
     """
-    if not isinstance(body, str | bytes | bytearray | memoryview):
-        raise ValueError(f"a message that is {type(body).__name__}")  # noqa: TRY004 - as all others
-    data = body.encode(errors="surrogatepass") if isinstance(body, str) else bytes(body)
+    data = body if isinstance(body, bytes) else _bytes_of(body)
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
     is_packed = content_type == _MSGPACK_TYPE
     decode, text = _MSGPACK if is_packed else _JSON
-    with suppress(ValueError):  # the strict decoder is quick, and nearly all messages pass it
-        batch = _batch_of(read_safely(decode, data))
+    try:  # the strict decoder is quick, and nearly all messages pass it
+        batch = _batch_of(decode(data))
         # A task sends each of its own events in a message of its own.
         if len(batch) == 1 and is_own_type(batch[0].type) and len(data) <= TEXT_CHARS_MAX:
-            batch[0].cyme_fields = own_fields(read_safely(text, data))
+            batch[0].cyme_fields = own_fields(text(data))
         events = events_of(batch[:BATCH_MAX], now, text, shows_arguments, note_app)
         if _ZERO_BYTE not in (msgspec.json.encode(events) if is_packed else data):
             if len(batch) > BATCH_MAX:
                 on_unreadable(len(batch) - BATCH_MAX)
             return events
-    items = _batch_of(read_safely(_lenient_msgpack if is_packed else _lenient_json, data))
+    except _REFUSALS:
+        pass
+    items = _batch_of(_read_safely(_lenient_msgpack if is_packed else _lenient_json, data))
     saved = list(filter(None, map(salvaged, items[:BATCH_MAX])))
     if not saved:
         raise ValueError("a message without events")
     if len(saved) < len(items):
         on_unreadable(len(items) - len(saved))
-    return events_of(saved, now, _JSON[1], shows_arguments, note_app)
+    return events_of(saved, now, partial(_read_safely, _JSON[1]), shows_arguments, note_app)
+
+
+def _bytes_of(body: object) -> bytes:
+    if isinstance(body, str):
+        return body.encode(errors="surrogatepass")
+    if isinstance(body, bytearray | memoryview):
+        return bytes(body)
+    raise ValueError(f"a message that is {type(body).__name__}")
+
+
+def _read_safely(decode: Callable[[Any], T], data: object) -> T:
+    """Decode data. Raises ``ValueError`` if it is nested too deeply."""
+    try:
+        return decode(data)
+    except RecursionError as exc:
+        raise ValueError("a message that is nested too deeply") from exc
 
 
 def _batch_of(decoded: T | list[T]) -> list[T]:

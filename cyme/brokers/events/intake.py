@@ -10,7 +10,6 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable
-from functools import cache
 from math import inf
 from typing import Any, Final
 
@@ -67,7 +66,7 @@ class Intake:
         kept: object = body
         size = OVERHEAD_BYTES + len(body)
         if size > LARGE_BYTES:
-            kept = self._decoded(body, content_type, self._sink.shows_arguments)
+            kept = self._decoded(body, content_type)
             size = TAKEN_BYTES
         self._waiting.append((kept, content_type, size, time.monotonic()))
         self._bytes += size
@@ -99,8 +98,8 @@ class Intake:
         self._report_backlog()
 
     def _take_some(self) -> None:
-        shown = cache(self._sink.shows_arguments)
         events: list[TaskEvent | WorkerEvent] = []
+        messages = 0
         left_bytes = self._bytes - TAKEN_BYTES
         has_gap = False
         while self._waiting and self._bytes > left_bytes:
@@ -108,9 +107,9 @@ class Intake:
             self._bytes -= size
             if has_gap := content_type is _GAP:
                 break
-            some = body if isinstance(body, list) else self._decoded(body, content_type, shown)
-            self._events_per_message += (len(some) - self._events_per_message) * _LATEST
-            events += some
+            messages += 1
+            events += body if isinstance(body, list) else self._decoded(body, content_type)
+        self._note_size(messages, len(events))
         self._report_backlog()
         if events:
             self._on_events()
@@ -118,19 +117,22 @@ class Intake:
         if has_gap:
             self._sink.on_shed(1, is_by_broker=True)  # it gives no number
 
-    def _decoded(
-        self, body: Any, content_type: str | None, shows_arguments: Callable[[str], bool]
-    ) -> list[TaskEvent | WorkerEvent]:
-        on_unreadable = self._sink.on_unreadable
-        callbacks = shows_arguments, on_unreadable, self._sink.note_app
+    def _decoded(self, body: Any, content_type: str | None) -> list[TaskEvent | WorkerEvent]:
+        sink = self._sink
+        callbacks = sink.shows_arguments, sink.on_unreadable, sink.note_app
         try:
             if content_type is ENVELOPE:
                 return events_in_envelope(body, time.time(), *callbacks)
             return events_in(body, content_type, time.time(), *callbacks)
         except ValueError:
             # Only count it: any client can send such messages and could fill the log.
-            on_unreadable(1)
+            sink.on_unreadable(1)
             return []
+
+    def _note_size(self, messages: int, events: int) -> None:
+        if messages:
+            weight = 1 - (1 - _LATEST) ** messages
+            self._events_per_message += (events / messages - self._events_per_message) * weight
 
     def _report_backlog(self) -> None:
         since = min(self._unread_since, self._waiting[0][-1] if self._waiting else inf)

@@ -339,11 +339,13 @@ class Accounts:
             period.work.add(work)
 
     def _record_to_change(self, app: str, name: str) -> Account:
-        if (app, name) not in self._names:
-            self._names[app, name] = Account(app, name)
-        self._names.move_to_end((app, name))
+        key = app, name
+        record = self._names.get(key)
+        if record is None:
+            record = self._names[key] = Account(app, name)
+        self._names.move_to_end(key)
         self.changes += 1
-        return self._names[app, name]
+        return record
 
     def _earlier_kind(self, record: Account, ending: Ending, now: float) -> str:
         """Return the kind that a task raised at its last try on the same release, if it did."""

@@ -128,7 +128,8 @@ class Work(Struct, array_like=True, gc=False):
         self.repeated += other.repeated
         self.durations_offset += other.durations_offset
         add_buckets(self.durations, other.durations)
-        add_buckets(self.other_durations, other.other_durations)
+        if other.other_durations:
+            add_buckets(self.other_durations, other.other_durations)
         for name, sends in other.sent.items():
             self.count_sends(name, sends)
 

@@ -15,9 +15,7 @@ from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import FindApplication
 from cyme.models.clock import Clock
-from cyme.models.names import node_of
 from cyme.models.records import BranchId, Broker
-from cyme.models.records.tombstones import is_old
 from cyme.models.task_events import SENT, SentTask, WorkerEvent
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
@@ -29,12 +27,12 @@ from cyme.monitoring.history.copying.duty import HistoryCopying
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.listing.filters import WorkerLocation
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance.attached_runs import AttachedRuns
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.tasks.known import KnownTasks
+from cyme.monitoring.tasks.locations import WorkerLocations
 from cyme.monitoring.tasks.showing import ShownValues
 from cyme.monitoring.values.depths import ArgumentDepths
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
@@ -50,11 +48,6 @@ WAITING_MAX: Final = 2_000
 BATCH_MAX: Final = 500
 
 CALL_TIMEOUT_S: Final = 2.0
-
-#: The name of a branch in the node name of a task's sender. The second is no valid name of an
-#: instance, and is used if an instance has the first.
-_SENDER: Final = "cyme"
-_OTHER_SENDER: Final = "cyme:branch"
 
 
 class SentTasks(PeriodicTask):
@@ -127,10 +120,11 @@ class TaskMonitor:
             namespace_of=namespace_of,
             default_broker=default_broker,
         )
-        self._records = records
         self._clock = clock
+        self._locations = WorkerLocations(records, self.watched_apps, clock)
+        self.locate = self._locations.locate
         self.values = ShownValues(
-            records, self.watched_apps, self.locate, watch_shows_arguments=watch_shows_arguments
+            records, self.watched_apps, self._locations, watch_shows_arguments=watch_shows_arguments
         )
         self.history: TaskHistory = TaskHistory(
             history,
@@ -256,19 +250,8 @@ class TaskMonitor:
             self._sent.note(sent, leader)
 
     def enter_sent(self, sent: SentTask, by: str) -> None:
-        name = _SENDER if self._records.instance_or_tombstone(_SENDER) is None else _OTHER_SENDER
-        self.collecting.enter(sent.broker, sent.as_event(f"{name}@{by}"))
+        self.collecting.enter(sent.broker, sent.as_event(self._locations.sender_on(by)))
 
     def sighting(self, task: SeenTask) -> TaskSighting:
         where = self.locate(task.worker_id)
         return task.sighting(app=where.app, instance=where.instance)
-
-    def locate(self, worker: str) -> WorkerLocation:
-        """Return the instance, app and branch of a worker, by its id or else its node name."""
-        name, _, branch = node_of(worker).partition("@")
-        instance = self._records.instance_or_tombstone(name)
-        if instance is None or is_old(instance, self._clock.wall()):
-            if name in {_SENDER, _OTHER_SENDER}:
-                return WorkerLocation(branch=branch)
-            return WorkerLocation(app=self.watched_apps.of_worker(worker))
-        return WorkerLocation(instance=instance.name, app=instance.app, branch=branch)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 
 from cyme.models.records import WorkerSpec
 from cyme.models.tasks import WaitingTask
-from cyme.monitoring.listing.filters import WorkerLocation
+from cyme.monitoring.tasks.locations import WorkerLocations
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.store.records import RecordStore
 from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask, Unmasked, keys_in
@@ -25,16 +25,18 @@ class ShownValues:
         self,
         records: RecordStore,
         watched_apps: WatchedApps,
-        locate: Callable[[str], WorkerLocation],
+        locations: WorkerLocations,
         *,
         watch_shows_arguments: bool,
     ) -> None:
         self._records = records
         self._watched_apps = watched_apps
-        self._locate = locate
+        self._locate = locations.locate
         self._watch_shows_arguments = watch_shows_arguments
+        self.is_shown_for = locations.cached(self._is_shown_for)
+        self.mask_of_worker = locations.cached(self._mask_of_worker)
 
-    def is_shown_for(self, worker: str) -> bool:
+    def _is_shown_for(self, worker: str) -> bool:
         where = self._locate(worker)
         return self.shows_arguments(where.app, where.instance)
 
@@ -81,7 +83,7 @@ class ShownValues:
         records = (self._records.instance(instance or ""), self._records.app(app or ""))
         return [each.spec for each in records if each is not None]
 
-    def mask_of_worker(self, worker: str) -> ArgumentMask:
+    def _mask_of_worker(self, worker: str) -> ArgumentMask:
         where = self._locate(worker)
         mask = self.mask_of(where.app, where.instance)
         if where.instance is not None or where.app != self._watched_apps.own:

@@ -45,14 +45,12 @@ class EventGate:
         self._ended: Latest[str, frozenset[str]] = Latest(ENDED_SECRETS_MAX)
 
     def passed(self, events: Sequence[TaskEvent | WorkerEvent]) -> list[TaskEvent | WorkerEvent]:
-        passed = list(events)
-        masks: dict[str, ArgumentMask] = {}
-        for at, event in enumerate(events):
+        passed = []
+        for event in events:
             if isinstance(event, TaskEvent) and event.unmasked is not None:
-                if event.worker_id not in masks:
-                    masks[event.worker_id] = self._mask_of(event.worker_id)
-                texts = self._opened(event, event.unmasked, masks[event.worker_id])
-                passed[at] = event.with_texts(texts)
+                passed.append(event.with_texts(self._opened(event, event.unmasked)))
+            else:
+                passed.append(event)
         return passed
 
     def progress_of(self, reported: OwnState, worker_id: str) -> str:
@@ -66,7 +64,8 @@ class EventGate:
         if MASK in arguments and uuid not in self._open:
             self._open[uuid] = _UNKNOWN
 
-    def _opened(self, event: TaskEvent, texts: Unmasked, mask: ArgumentMask) -> Masked:
+    def _opened(self, event: TaskEvent, texts: Unmasked) -> Masked:
+        mask = self._mask_of(event.worker_id)
         uuid = event.uuid
         hidden = self._open.get(uuid) or self._ended.get(uuid, _NONE)
         if hidden is _UNKNOWN and not texts.args:
