@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from math import ceil, log2
 from typing import Final
 
@@ -16,6 +16,9 @@ from cyme.monitoring.accounts.work import Work
 PERIODS_MAX: Final = 240
 FINE_PERIODS: Final = 120
 COARSE_PERIODS_MAX: Final = 80
+
+#: This many stay fine even if the periods of all names exceed their bound.
+FINE_PERIODS_MIN: Final = 30
 
 #: A joined period spans about this part of its age.
 AGE_PART: Final = 0.25
@@ -80,12 +83,13 @@ class Period(Struct, array_like=True, gc=False):
                 return (self,)
             self.parts = (self._new_part(self.group),)
             self.parts[0].add(self, self.errors)
-        if len(self.parts) >= PARTS_MAX and all(each.group != group for each in self.parts):
-            group = ""
-        part = next((each for each in self.parts if each.group == group), None)
-        if part is None:
-            part = self._new_part(group)
-            self.parts = (*self.parts, part)
+        for part in self.parts:
+            if part.group == group:
+                return self, part
+        if group and len(self.parts) >= PARTS_MAX:
+            return self.counters("")
+        part = self._new_part(group)
+        self.parts = (*self.parts, part)
         return self, part
 
     def _new_part(self, group: str) -> Period:
@@ -157,33 +161,52 @@ def failures_in(periods: Iterable[Period]) -> tuple[defaultdict[str, int], int]:
     return failed, succeeded + sum(failed.values())
 
 
-def joined(periods: Iterable[Period], key: Callable[[Period], Hashable]) -> list[Period]:
-    """Return new periods, in which those with the same release and the same key are added up."""
-    by_key: dict[Hashable, Period] = {}
+def joined(periods: Iterable[Period]) -> list[Period]:
+    """Return one new period for each release."""
+    by_release: defaultdict[int, list[Period]] = defaultdict(list)
     for each in periods:
-        place = each.release, key(each)
-        if place not in by_key:
-            by_key[place] = Period(each.release, each.first_at, each.last_at, group=each.group)
-        period = by_key[place]
-        period.last_at = max(period.last_at, each.last_at)
-        seconds = {
-            kind: period.of((kind,)).seconds + it.seconds for kind, it in each.errors.items()
-        }
+        by_release[each.release].append(each)
+    return list(map(_together, by_release.values()))
+
+
+def _together(periods: Sequence[Period]) -> Period:
+    """Return a new period with the runs of some periods of one release."""
+    first = periods[0]
+    whole = Period(first.release, first.first_at, first.last_at, group=first.group)
+    for each in periods:
+        whole.last_at = max(whole.last_at, each.last_at)
+        seconds = {kind: whole.of((kind,)).seconds + it.seconds for kind, it in each.errors.items()}
         for part in each.by_group():
-            for counter in period.counters(part.group):
+            for counter in whole.counters(part.group):
                 counter.add(part, part.errors)
         for kind, count in seconds.items():  # two groups may have raised it in the same second
-            period.errors[kind].seconds = count
-    return list(by_key.values())
+            whole.errors[kind].seconds = count
+    return whole
 
 
-def coarsened(periods: Sequence[Period]) -> list[Period]:
-    """Return fewer periods for the same runs."""
+def coarsened(periods: Sequence[Period], fine: int = FINE_PERIODS) -> list[Period]:
+    """Return fewer periods for the same runs. The latest ``fine`` ones stay as they are."""
     now = periods[-1].last_at
+    by_step: defaultdict[Hashable, list[Period]] = defaultdict(list)
+    for each in periods[:-fine]:
+        step_s = 2 ** ceil(log2(max(1.0, AGE_PART * (now - each.first_at))))
+        by_step[each.release, step_s, each.first_at // step_s].append(each)
+    coarse = [_together(some) if some[1:] else some[0] for some in by_step.values()]
+    return [*coarse[-COARSE_PERIODS_MAX:], *periods[-fine:]]
 
-    def step_of(period: Period) -> tuple[int, float]:
-        step_s = 2 ** ceil(log2(max(1.0, AGE_PART * (now - period.first_at))))
-        return step_s, period.first_at // step_s
 
-    coarse = joined(periods[:-FINE_PERIODS], step_of)
-    return [*coarse[-COARSE_PERIODS_MAX:], *periods[-FINE_PERIODS:]]
+def size_of(periods: Sequence[Period]) -> int:
+    """Return the number of some periods and of their parts, which take as much memory."""
+    return len(periods) + sum([len(each.parts) for each in periods])
+
+
+def shrunk(periods: Sequence[Period], size_max: int) -> list[Period]:
+    """Return the same runs in fewer periods. If that is not enough, the oldest lose their groups."""
+    fewer = coarsened(periods, min(FINE_PERIODS, max(FINE_PERIODS_MIN, size_max // 2)))
+    excess = size_of(fewer) - size_max
+    for each in fewer:
+        if excess > 0 and each.parts:
+            excess -= len(each.parts)
+            each.parts = ()
+            each.group = ""
+    return fewer

@@ -24,7 +24,14 @@ from cyme.models.task_events import REFUSALS, WAITS, exception_class
 from cyme.monitoring.accounts.evidence import ERRORS_MIN
 from cyme.monitoring.accounts.kinds import REJECTED, Nature, kind_id, nature_of, without_line
 from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.periods import PERIODS_MAX, Errors, Period, coarsened, joined
+from cyme.monitoring.accounts.periods import (
+    PERIODS_MAX,
+    Errors,
+    Period,
+    coarsened,
+    joined,
+)
+from cyme.monitoring.accounts.room import Room
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
 from cyme.monitoring.performance.run_times import RunTimes
@@ -187,7 +194,7 @@ class Account(Struct, array_like=True):
         if self.kinds:
             with_endings = [at for at in range(cut) if self.periods[at].has_endings]
             cut = min(with_endings[-LEAD_PERIODS:], default=cut)
-        periods = [*joined(self.periods[:cut], lambda _: None), *self.periods[cut:]]
+        periods = [*joined(self.periods[:cut]), *self.periods[cut:]]
         return structs.replace(self, periods=periods, workers={})
 
     def counters(self, now: float, release: int, group: str) -> tuple[Period, ...]:
@@ -261,6 +268,7 @@ class Accounts:
         self._names: Latest[tuple[str, str], Account] = Latest(NAMES_MAX)
         self._retrying: Latest[str, _Retry] = Latest(RETRYING_MAX)
         self._final_errors: Latest[tuple[Series, str], _FinalError] = Latest(FINAL_ERRORS_MAX)
+        self._room = Room()
         self.changes = 0
 
     def __iter__(self) -> Iterator[Account]:
@@ -339,6 +347,7 @@ class Accounts:
             period.work.add(work)
 
     def _record_to_change(self, app: str, name: str) -> Account:
+        self._room.make(self._names.values())
         key = app, name
         record = self._names.get(key)
         if record is None:

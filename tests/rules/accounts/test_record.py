@@ -57,7 +57,7 @@ def test_the_counts_of_groups_add_up_and_stay_bounded():
             errors.take(record.Ending(series, "a", exception="KeyError()", group=group), second)
         errors.take_successes(series, "q", "bcd", second, "mail")
     (pay,) = errors
-    (whole,) = joined(pay.periods, lambda _: None)
+    (whole,) = joined(pay.periods)
     seconds = 2 * PERIODS_MAX
     assert whole.of(pay.kinds).seconds == seconds
     by_group = {each.group: (each.succeeded, each.runs) for each in whole.by_group()}

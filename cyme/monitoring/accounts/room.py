@@ -1,0 +1,80 @@
+"""Bounds the periods and the workers' counts of all task names together.
+
+Each name has bounds of its own, but a thousand names that reach them would take gigabytes.
+
+Laws:
+
+* Only the largest accounts shrink, and only while the sum exceeds its bound.
+* A smaller account has the same runs. It knows their times and their groups less exactly.
+* One change of the accounts shrinks at most one of them, so that none takes long.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from itertools import islice
+from typing import Final, Protocol
+
+from cyme.monitoring.accounts.periods import Period, shrunk, size_of
+from cyme.monitoring.accounts.worker_counts import WorkerCounts
+
+#: The bounds for all names. A period or a part takes about 650 bytes, and the counts of a worker
+#: 450 to 1,600.
+ALL_PERIODS_MAX: Final = 80_000
+ALL_WORKER_COUNTS_MAX: Final = 40_000
+
+#: The accounts are measured after this many changes. A task makes two.
+CHANGES_UNMEASURED: Final = 10_000
+
+#: An account shrinks to this part of its share, so that it need not shrink again at once.
+SHRUNK_PART: Final = 0.8
+
+
+class Growing(Protocol):
+    """The parts of an account that grow. The workers that have counted last are last."""
+
+    periods: list[Period]
+    workers: dict[tuple[str, int], WorkerCounts]
+
+
+class Room:
+    def __init__(self) -> None:
+        self._changes = 0
+        self._many_periods: list[Growing] = []
+        self._many_workers: list[Growing] = []
+        self._periods_max = 0
+        self._workers_max = 0
+
+    def make(self, accounts: Collection[Growing]) -> None:
+        """Do a step towards the bounds. Call this before each change."""
+        self._changes += 1
+        if self._many_periods:
+            account = self._many_periods.pop()
+            account.periods = account.periods and shrunk(account.periods, self._periods_max)
+        elif self._many_workers:
+            account = self._many_workers.pop()
+            excess = max(0, len(account.workers) - self._workers_max)
+            account.workers = dict(islice(account.workers.items(), excess, None))
+        elif self._changes >= CHANGES_UNMEASURED:
+            self._changes = 0
+            self._measure(list(accounts))
+
+    def _measure(self, accounts: list[Growing]) -> None:
+        periods = [size_of(each.periods) for each in accounts]
+        self._many_periods, self._periods_max = _largest(accounts, periods, ALL_PERIODS_MAX)
+        counts = [len(each.workers) for each in accounts]
+        self._many_workers, self._workers_max = _largest(accounts, counts, ALL_WORKER_COUNTS_MAX)
+
+
+def _largest(
+    accounts: list[Growing], sizes: list[int], total_max: int
+) -> tuple[list[Growing], int]:
+    """Return the accounts that exceed an equal share of what the others leave, and a new size."""
+    left = total_max
+    for done, size in enumerate(sorted(sizes)):
+        share = left // (len(sizes) - done)
+        if size > share:
+            large = [each for each, its in zip(accounts, sizes, strict=True) if its > share]
+            return large, int(SHRUNK_PART * share)
+        left -= size
+    return [], 0
