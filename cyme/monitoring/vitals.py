@@ -310,6 +310,9 @@ def fields_of(*scopes: Scope) -> tuple[str, ...]:
 #: The fields that only a lookup by id has.
 FOR_LOOKUPS = tuple(name for name, each in FIELDS.items() if each.is_for_lookups)
 
+#: The fields of a list that have the values of a task.
+VALUES = tuple(name for name, it in FIELDS.items() if it.is_for_operators and not it.is_for_lookups)
+
 
 class BranchShare(Struct, frozen=True, kw_only=True):
     """One branch's part of the cluster's vitals.

@@ -14,7 +14,7 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Field, Kind
 from cyme.monitoring.performance.runs import RUN_S_MAX
 from cyme.monitoring.positions import moment_at
-from cyme.monitoring.vitals import FIELDS, TaskSighting
+from cyme.monitoring.vitals import FIELDS, VALUES, TaskSighting
 
 _HASH_BYTES: Final = 8
 
@@ -137,6 +137,10 @@ _DETAILED: Final = [name for name in _STORED if name not in _LISTED]
 #: The columns of a task as ``sighting`` reads them; ``DETAILS`` follow for a single task.
 COLUMNS: Final = ", ".join(["tasks.position", DUE, *map(selected, _LISTED)])
 DETAILS: Final = ", ".join(map(selected, _DETAILED))
+
+#: The same with null for the values of a task, which are most of its size.
+_BRIEF: Final = ["NULL" if name in VALUES else selected(name) for name in _LISTED]
+BRIEF_COLUMNS: Final = ", ".join(["tasks.position", DUE, *_BRIEF])
 
 _READ: Final = [
     (name, FIELDS[name].kind is Kind.MOMENT, _STORAGES[FIELDS[name].kind].read)
