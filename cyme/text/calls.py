@@ -48,12 +48,17 @@ def _parsed(text: str | None) -> ast.expr | None:
 
 def _value(node: ast.expr, text: str) -> Any:
     # Celery escapes quotes, but no backslashes. So 'C:\new' would be read with a line break.
-    if "\\" in (ast.get_source_segment(text, node) or "").replace("\\'", ""):
+    # Cutting the value out takes long, so the whole text is checked first.
+    if _has_backslash(text) and _has_backslash(ast.get_source_segment(text, node) or ""):
         return MASK
     try:
         return _as_json(ast.literal_eval(node))
     except (ValueError, TypeError, RecursionError):
         return MASK
+
+
+def _has_backslash(text: str) -> bool:
+    return "\\" in text.replace("\\'", "")
 
 
 def _as_json(value: object) -> Any:
