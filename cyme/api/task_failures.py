@@ -80,7 +80,7 @@ class TaskFailuresResource(Resource):
         """Group the failures that nobody has run again, by exception class and by location."""
         task_filter = wanted_tasks(req, self._service)
         task_filter = replace(task_filter, states=task_filter.states or (str(TaskState.FAILURE),))
-        failed = list(self._service.task_reports.matching(task_filter))
+        failed = list(self._service.task_reports.matching(replace(task_filter, is_brief=True)))
         groups = grouped(self._service.task_reports.still_open(failed))
         hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]

@@ -13,11 +13,10 @@ from functools import reduce
 from itertools import chain, islice
 from typing import Final, TypeVar
 
-import gevent
-
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import NotFound, Unavailable
 from cyme.features.tasks.reach import GAPS_COUNTED_MAX
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
@@ -27,6 +26,7 @@ from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.listing.filters import (
     CURED,
+    LIMIT_MAX,
     TaskCount,
     TaskFilter,
     by_state,
@@ -56,7 +56,7 @@ from cyme.values import replace
 #: The timeout for all branches to answer, in seconds.
 TASK_QUERY_TIMEOUT_S: Final = 2.0
 
-#: The most tasks that one bulk action selects, the size of each page, the timeout for a page, and
+#: The most tasks that one bulk action selects, the size of the first page, the timeout for a page, and
 #: the pause for other greenlets after it. Times are in seconds.
 SELECTED_MAX: Final = 50_000
 FOUND_AT_A_TIME: Final = 250
@@ -133,7 +133,9 @@ class TaskReports(UseCases):
         branch that saw the task end does not list it, because there it does not match the filter.
         """
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS or not task.name]
-        sightings = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
+        sightings: dict[str, TaskSighting] = {}
+        for at in range(0, len(unsure), LIMIT_MAX):  # more may not fit into an answer
+            sightings |= self.sightings(unsure[at : at + LIMIT_MAX], timeout_s=timeout_s)
         latest = (sightings.get(task.uuid, task) for task in tasks)
         # A later sighting may lack the arguments that its task was found by.
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
@@ -272,20 +274,25 @@ class TaskReports(UseCases):
             return
         left = min(wanted.limit, SELECTED_MAX)
         slow: set[BranchId] = set()
+        at_a_time = FOUND_AT_A_TIME
+        at_a_time_max = PAGE_MAX
         while left > 0:
-            some = replace(wanted, limit=min(left, FOUND_AT_A_TIME))
+            some = replace(wanted, limit=min(left, at_a_time))
             with late_branches(is_private=True) as late:
                 page = self.page(some, timeout_s=FIND_S)
             if not late <= slow:  # a page without a branch would skip its tasks, or end the list
                 slow |= late
                 continue
             note_late(late)
-            yield from page.tasks
+            yield from cooperatively(page.tasks, FOUND_AT_A_TIME)
             if page.cursor is None:
                 return
             left -= len(page.tasks)
             wanted = replace(wanted, cursor=page.cursor)
-            gevent.sleep(YIELD_S)
+            # Each page is a search of its own, so pages grow as long as they fit into an answer.
+            if len(page.tasks) < at_a_time:
+                at_a_time_max = max(FOUND_AT_A_TIME, len(page.tasks))
+            at_a_time = min(2 * at_a_time, at_a_time_max)
 
     def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
         """Yield the tasks, but for the failures that an operator has run again."""

@@ -15,13 +15,20 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import cached_property, partial
-from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
+from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Kind
 from cyme.monitoring.history import schema, words
-from cyme.monitoring.history.columns import COLUMNS, DETAILS, packed_id, selected, sighting
+from cyme.monitoring.history.columns import (
+    BRIEF_COLUMNS,
+    COLUMNS,
+    DETAILS,
+    packed_id,
+    selected,
+    sighting,
+)
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
     UUID_BEGINNING,
@@ -151,8 +158,9 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             _limit_time(db, began + timeout_s * _TEXTS_PART)
             positions, is_in_time = finder.with_texts(positions)
             _limit_time(db, began + timeout_s)
+        columns = BRIEF_COLUMNS if wanted.is_brief else COLUMNS
         rows = db.execute(
-            f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
+            f"SELECT {columns} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
             (json.dumps(positions),),
         )
@@ -304,6 +312,8 @@ class _Search:
                 continue
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
+        if wanted.states and TaskState.SUCCESS not in wanted.states:
+            has_labels.append(schema.IS_NO_SUCCESS)  # SQLite uses that index only with these words
         if wanted.hidden:
             self._values["hidden"] = json.dumps(wanted.hidden)
             has_labels.append("name NOT IN (SELECT value FROM json_each(:hidden))")
@@ -430,45 +440,24 @@ class _Search:
         return TaskCount(matches, is_exact=matches < self._limit)
 
     def _by_indexes(self, until: int, limit: int) -> list[int]:
-        """Return the newest matching tasks before a position, merged from several indexes."""
-        newest: list[int] = []  # a heap, so that the oldest is evicted first
-        seen: set[int] = set()
-        for latest, column, value in sorted(self._sources(until), reverse=True):
-            first = newest[0] + 1 if len(newest) >= limit else self._from
-            if latest < first:
-                break  # the remaining sources have only older tasks
-            fits = "true" if column == "labels" else self._has_labels
-            self._values["value"] = value
-            for position in self._newest(f"tasks.{column} = :value AND {fits}", first, until):
-                if position in seen:
-                    continue
-                seen.add(position)
-                if len(newest) < limit:
-                    heappush(newest, position)
-                elif position > newest[0]:
-                    heapreplace(newest, position)
-        return sorted(newest, reverse=True)
-
-    def _sources(self, until: int) -> Iterator[tuple[int, str, int]]:
-        """Yield ``(latest, column, value)`` for each indexed value that matching tasks have.
-
-        ``latest`` is the position of the latest such task before ``until``.
-        """
+        """Return the newest tasks before a position that match by their labels or their ids."""
+        bounds: dict[str, object] = {"first": self._from, "until": until}
         fits = self._labels_fit if self._wanted.text else "true"
+        # SQLite leaves the tasks of a set of labels at the first one that is too old for the limit.
+        positions = self._positions_of(
+            f"SELECT position {_FROM_LABELS} WHERE {self._has_labels} AND {fits}"
+            " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
+            bounds,
+        )
         if self._wanted.text:
             # The + keeps SQLite from scanning the positions instead of the ids.
-            yield from self._db.execute(
-                f"SELECT position, 'position', position {_FROM} WHERE {_ID_FITS}"
-                f" AND {self._has_labels} AND +position < :until"
+            positions += self._positions_of(
+                f"SELECT position {_FROM} WHERE {_ID_FITS} AND {self._has_labels}"
+                " AND +position >= :first AND +position < :until"
                 " ORDER BY +position DESC LIMIT :limit",
-                {**self._values, "until": until, "limit": self._limit},
+                bounds,
             )
-        yield from self._db.execute(
-            "SELECT latest, 'labels', id FROM (SELECT id, (SELECT position FROM tasks WHERE"
-            " tasks.labels = labels.id AND position < :until ORDER BY position DESC LIMIT 1)"
-            f" AS latest FROM labels WHERE {self._has_labels} AND {fits}) WHERE latest >= :first",
-            {**self._values, "first": self._from, "until": until},
-        )
+        return sorted(set(positions), reverse=True)[:limit]
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""

@@ -64,6 +64,7 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
         is_wide: Whether ``text`` is that of a list, which finds more than an action takes.
         has_gap: Whether a part of its arguments must be missing.
         hidden: Its name must be none of these. Only lists use them.
+        is_brief: Whether the tasks may come without their values, such as arguments and results.
     """
 
     apps: tuple[str, ...] | None = None
@@ -88,6 +89,7 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
     is_wide: bool = False
     has_gap: bool = False
     hidden: tuple[str, ...] = ()
+    is_brief: bool = False
 
     def choices(self) -> dict[str, tuple[str, ...]]:
         """Return the values that some fields of a task must have one of, by the field."""

@@ -25,7 +25,7 @@ from cyme.monitoring.vitals import TaskSighting, fields_of
 from cyme.values import replace
 
 #: Maximum number of tasks, and of bytes, that another branch accepts in one reply.
-PAGE_MAX: Final = 1_000
+PAGE_MAX: Final = 2_000
 BYTES_MAX: Final = 600_000
 
 #: The fields that only the first events of a task contain: those of all its tries, and of one.
@@ -135,7 +135,7 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
     """Pack tasks for another branch, truncated to the size that it accepts."""
     packed = _encode(tasks)
     while len(packed) > BYTES_MAX:
-        tasks = tasks[: len(tasks) // 2]
+        tasks = tasks[: len(tasks) * BYTES_MAX // len(packed)]
         is_whole = False
         packed = _encode(tasks)
     return FoundTasks(packed=packed, is_whole=is_whole)
