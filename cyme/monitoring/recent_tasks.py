@@ -58,6 +58,7 @@ class RecentTasks:
         self._heard = 0
         #: A task sends its own events at once, and its worker may send the receipt in a batch.
         self._early: Latest[str, Notice] = Latest(ENDED_MAX)
+        self._resent: Latest[str, None] = Latest(OPEN_MAX + ENDED_MAX)  # they may wait again
         self.has_overflowed = False
         self.awaited: Latest[str, None] = Latest(OPEN_MAX)
 
@@ -118,6 +119,8 @@ class RecentTasks:
         self._open.pop(task.uuid, None)
         self._ended.pop(task.uuid, None)
         self._keep(task)
+        if task.resent_at is not None or task.waits_again:
+            self._resent[task.uuid] = None
 
     def expect(self, uuid: str) -> None:
         self.awaited[uuid] = None
@@ -129,6 +132,11 @@ class RecentTasks:
                 # Create a copy, because the failed state may still be waiting to be written.
                 tasks[uuid] = structs.replace(task, uncounted=())
                 tasks[uuid].note_resent(at)
+                self._resent[uuid] = None
+
+    def waiting_again(self) -> list[SeenTask]:
+        """Return the tasks that were sent again, and that no worker has reported since."""
+        return [task for task in map(self.find, self._resent) if task and task.waits_again]
 
     def forget(self, uuid: str) -> None:
         self._open.pop(uuid, None)
