@@ -147,13 +147,13 @@ class BrokerQueuePoller(PeriodicTask):
         return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_per_app)
 
     def ask(
-        self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
-    ) -> QueueVitals:
-        statuses = self._statuses([queue], timeout_s)
-        if queue not in statuses:
+        self, app: str, queues: Sequence[str], *, with_reserved: bool = True, timeout_s: float
+    ) -> list[QueueVitals]:
+        statuses = self._statuses(list(queues), timeout_s)
+        if not all(queue in statuses for queue in queues):
             raise DeadlineExceeded(f"The broker did not answer within {timeout_s:g} s.")
         self._note(statuses, self.reserved(self.queues) if with_reserved else None)
-        return replace(self._known[queue].row, app=app, age_s=0.0)
+        return [replace(self._known[queue].row, app=app, age_s=0.0) for queue in queues]
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
         count = self.probe.purge(queue, count_max=count_max, timeout_s=timeout_s)

@@ -227,13 +227,24 @@ class QueueMonitor(PeriodicTask):
 
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         """Return the current figures of a queue, or raise ``BrokerUnavailable``."""
-        with self._poller_of(broker) as poller:
-            return poller.ask(app, queue, timeout_s=timeout_s)
+        return self.ask_all(broker, app, [queue], with_reserved=True, timeout_s=timeout_s)[0]
 
     def look(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
         """Return the same as ``ask``, but ask no worker for its reserved tasks."""
+        return self.ask_all(broker, app, [queue], with_reserved=False, timeout_s=timeout_s)[0]
+
+    def ask_all(
+        self,
+        broker: Broker,
+        app: str,
+        queues: Sequence[str],
+        *,
+        with_reserved: bool,
+        timeout_s: float,
+    ) -> list[QueueVitals]:
+        """Return the current figures of several queues from one poll. Raises like ``ask``."""
         with self._poller_of(broker) as poller:
-            return poller.ask(app, queue, with_reserved=False, timeout_s=timeout_s)
+            return poller.ask(app, queues, with_reserved=with_reserved, timeout_s=timeout_s)
 
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
         """Remove the waiting messages of a queue, and return their number.

@@ -17,6 +17,7 @@ from cyme.features.sending.by_name import USUAL_QUEUE
 from cyme.models.access import Clearance
 from cyme.models.latest import Latest
 from cyme.monitoring.heard_workers import WORKERS_MAX
+from cyme.monitoring.vitals import QueueVitals
 from cyme.service.service import Service
 from cyme.text.masking import masked_settings
 
@@ -95,7 +96,16 @@ class FlowerWorkersResource:
     @operation("Show the lengths of the queues", "GET /api/queues/length", takes=None)
     def show_lengths(self, req: ApiRequest) -> Reply:
         self._fleet.survey_at_start()
-        return {"active_queues": [self._length(name) for name in self._queue_names()]}
+        broker = self._service.running_workers.watched_broker
+        counts_taken = broker.kind.counts_consumers  # as RabbitMQ's management API does
+        queues = self._service.queue_monitor.ask_all(
+            broker,
+            self._fleet.app,
+            self._queue_names(),
+            with_reserved=counts_taken,
+            timeout_s=CALL_TIMEOUT_S,
+        )
+        return {"active_queues": [self._length(it, counts_taken=counts_taken) for it in queues]}
 
     def _queue_names(self) -> list[str]:
         """Unlike Flower, name a queue also while it has no worker."""
@@ -112,12 +122,9 @@ class FlowerWorkersResource:
         filled = {row.name for row in polled if row.app in apps and row.depth}
         return sorted({*(names or usual or [USUAL_QUEUE]), *filled})
 
-    def _length(self, name: str) -> Reply:
-        broker = self._service.running_workers.watched_broker
-        monitor = self._service.queue_monitor
-        counts_taken = broker.kind.counts_consumers  # as RabbitMQ's management API does
-        read = monitor.ask if counts_taken else monitor.look
-        queue = read(broker, self._fleet.app, name, timeout_s=CALL_TIMEOUT_S)
+    @staticmethod
+    def _length(queue: QueueVitals, *, counts_taken: bool) -> Reply:
+        name = queue.name
         if queue.depth is None and not queue.is_missing:
             raise Unavailable(f"The length of the queue {name!r} is not known: {queue.error}.")
         ready = queue.depth or 0
