@@ -12,7 +12,7 @@ import re
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -32,6 +32,8 @@ _PART_CHARS_MIN: Final = 3
 _TOKEN: Final = re.compile(r"""[()]|(?:\\["\\]|"(?:\\["\\]|[^"])*+"|[^\s()"])++|\"""")
 _QUOTING: Final = re.compile(r"""\\(["\\])|\"""")
 
+_PLAIN: Final = re.compile(r"[0-9a-z@.-]+")
+
 Test = Callable[[TaskSighting], bool]
 
 
@@ -39,38 +41,47 @@ class BadQuery(ValueError):
     """A query that the language does not have."""
 
 
-def compiled(query: str) -> Test:
-    """Return the test of a query that is not empty, or raise ``BadQuery``."""
+class Query(NamedTuple):
+    """The test of a task, and texts of which each match has at least one."""
+
+    test: Test
+    texts: tuple[str, ...]
+
+
+def compiled(query: str) -> Query:
+    """Compile a query that is not empty, or raise ``BadQuery``."""
     tokens = deque(_TOKEN.findall(query[:_CHARS_MAX]))
     if len(query) > _CHARS_MAX or len(tokens) > _TOKENS_MAX:
         raise BadQuery("The query is too long.")
-    test = _alternatives(tokens)
+    whole = _alternatives(tokens)
     if tokens:
         raise BadQuery("A parenthesis closes that is not open.")
-    return test
+    return whole
 
 
-def _alternatives(tokens: deque[str]) -> Test:
-    tests = [_conjunction(tokens)]
+def _alternatives(tokens: deque[str]) -> Query:
+    parts = [_conjunction(tokens)]
     while _take(tokens, "OR"):
-        tests.append(_conjunction(tokens))
-    return lambda task: any(test(task) for test in tests)
+        parts.append(_conjunction(tokens))
+    texts = tuple(text for each in parts for text in each.texts)
+    return Query(lambda task: any(each.test(task) for each in parts), texts)
 
 
-def _conjunction(tokens: deque[str]) -> Test:
-    tests = [_operand(tokens)]
+def _conjunction(tokens: deque[str]) -> Query:
+    parts = [_operand(tokens)]
     while tokens and tokens[0] not in {"OR", ")"}:
         _take(tokens, "AND")
-        tests.append(_operand(tokens))
-    return lambda task: all(test(task) for test in tests)
+        parts.append(_operand(tokens))
+    rarest = max(parts, key=lambda each: min(map(len, each.texts)))
+    return Query(lambda task: all(each.test(task) for each in parts), rarest.texts)
 
 
-def _operand(tokens: deque[str]) -> Test:
+def _operand(tokens: deque[str]) -> Query:
     if _take(tokens, "("):
-        test = _alternatives(tokens)
+        inner = _alternatives(tokens)
         if not _take(tokens, ")"):
             raise BadQuery("A parenthesis is not closed.")
-        return test
+        return inner
     if not tokens or tokens[0] in {"AND", "OR", ")"}:
         raise BadQuery("A search term is missing.")
     return _term(tokens.popleft())
@@ -84,7 +95,7 @@ def _take(tokens: deque[str], token: str) -> bool:
     return is_next
 
 
-def _term(token: str) -> Test:
+def _term(token: str) -> Query:
     if token == '"':  # noqa: S105 - no password
         raise BadQuery("A quote is not closed.")
     text = _QUOTING.sub(r"\1", token).casefold()
@@ -94,17 +105,23 @@ def _term(token: str) -> Test:
     if not colon or field not in _FIELDS:
         return _containing(("uuid", *_FIELDS), text)
     if field == "state" and value:
-        return lambda task: state_of(task).casefold() == value
+        return Query(lambda task: state_of(task).casefold() == value, (value,))
     if field == "kwargs" and "=" in value:
         key, _, item = value.partition("=")
-        return partial(_has_argument, key.strip(), item.strip())
+        # The text has the value as ``repr`` writes it, which may differ unless it is plain.
+        written = item.strip() if _PLAIN.fullmatch(item.strip()) else key.strip()
+        return Query(partial(_has_argument, key.strip(), item.strip()), (written,))
     return _containing((field,), value)
 
 
-def _containing(fields: tuple[str, ...], part: str) -> Test:
+def _containing(fields: tuple[str, ...], part: str) -> Query:
     if len(part.strip()) < _PART_CHARS_MIN:
         raise BadQuery(f"A search term needs at least {_PART_CHARS_MIN} characters.")
-    return lambda task: any(part in (getattr(task, each) or "").casefold() for each in fields)
+    return Query(partial(_has_part, fields, part), (part,))
+
+
+def _has_part(fields: tuple[str, ...], part: str, task: TaskSighting) -> bool:
+    return any(part in (getattr(task, each) or "").casefold() for each in fields)
 
 
 def _has_argument(key: str, item: str, task: TaskSighting) -> bool:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
-from functools import partial
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -15,14 +14,19 @@ from cyme.api.flower import search
 from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.counters import EventCounters
 from cyme.api.operations import ApiRequest, operation
+from cyme.api.streaming.long_replies import LongReplies
 from cyme.errors import NotFound
-from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.features.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, SELECTED_MAX
+from cyme.features.workflows.children import Children
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
+from cyme.monitoring.listing.hints import Hint
+from cyme.monitoring.listing.merging import PAGE_MAX
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.service.service import Service
+from cyme.values import replace
 
 #: The keys that a list can be sorted by. A task without the value comes first.
 _SORT_KEYS: Final[Mapping[str, Callable[[TaskSighting], Any]]] = {
@@ -32,6 +36,8 @@ _SORT_KEYS: Final[Mapping[str, Callable[[TaskSighting], Any]]] = {
     "started": lambda task: task.started_at or 0.0,
 }
 
+_LATEST_FIRST: Final = frozenset({"-received", "-started"})
+
 #: The field that has the time at which a task has reached a state.
 _MOMENTS: Final[Mapping[str, str]] = {
     TaskState.SUCCESS: "succeeded",
@@ -40,6 +46,8 @@ _MOMENTS: Final[Mapping[str, str]] = {
     TaskState.REVOKED: "revoked",
     TaskState.REJECTED: "rejected",
 }
+
+T = TypeVar("T")
 
 
 class FlowerTask(msgspec.Struct, kw_only=True, gc=False):
@@ -82,33 +90,60 @@ class FlowerTasksResource:
     def __init__(self, service: Service, counters: EventCounters) -> None:
         self._service = service
         self._counters = counters
+        self._long_replies = LongReplies()
 
     @operation("List tasks", "GET /api/tasks", takes=None)
-    def list_tasks(self, req: ApiRequest) -> Mapping[str, object]:
+    def list_tasks(self, req: ApiRequest) -> Mapping[str, object] | None:
         given = Arguments(req)
         limit = given.whole("limit")
         offset = _within_history(given.whole("offset") or 0)
         end = offset + _within_history(SELECTED_MAX if limit is None else limit)
         try:
-            tests = _tests_of(given)
+            query = search.compiled(text) if (text := given.text("search")) else None
         except search.BadQuery as exc:
             req.resp.status = 400
             return {"error": str(exc)}
+        tests = _tests_of(given, query)
         sort_by = given.text("sort_by")
         wanted = _filter_of(given, SELECTED_MAX if tests or sort_by else end)
+        if query is not None:
+            wanted = self._with_hint(wanted, Hint(texts=query.texts))
+        elif sort_by and sort_by not in _LATEST_FIRST and not tests and end <= PAGE_MAX:
+            wanted = self._with_hint(wanted, Hint(sort_by=sort_by, count=end))
+        wanted = replace(wanted, is_brief=bool(sort_by) and query is None)
         found = self._service.task_reports.matching(wanted)
         matches = (task for task in found if all(test(task) for test in tests))
-        tasks = _first_sorted(matches, sort_by, end) if sort_by else list(islice(matches, end))
-        return self._listed(tasks[offset:])
+        if sort_by:
+            tasks = self._looked_up(_first_sorted(matches, sort_by, end)[offset:])
+        else:
+            tasks = islice(matches, offset, end)
+        self._long_replies.send(req, self._listed(tasks))
+        return None
 
-    def _listed(self, tasks: Sequence[TaskSighting]) -> dict[str, FlowerTask]:
-        # Only a lookup by id has the traceback.
-        failed = [task.uuid for task in tasks if task.exception][:LIMIT_MAX]
-        details = self._service.task_reports.sightings(failed) if failed else {}
-        children = self._service.workflows.children_of(tasks)
-        return {
-            it.uuid: _shown(details.get(it.uuid, it), children.get(it.uuid, ())) for it in tasks
-        }
+    def _with_hint(self, wanted: TaskFilter, hint: Hint) -> TaskFilter:
+        """The limit does not count what a hint leaves out, so a time must end the search."""
+        queries = self._service.telemetry.queries
+        start = queries.start_of_newest(wanted, wanted.limit, timeout_s=FIND_S)
+        return replace(wanted, hint=hint, since=max(start, wanted.since or 0.0) or None)
+
+    def _looked_up(self, uuids: Iterable[str]) -> Iterator[TaskSighting]:
+        for some in _portions(uuids):
+            tasks = self._service.task_reports.sightings(some, timeout_s=FIND_S)
+            yield from (tasks[uuid] for uuid in some if uuid in tasks)
+
+    def _listed(self, tasks: Iterable[TaskSighting]) -> Iterator[dict[str, FlowerTask]]:
+        children = Children(self._service.workflows.below)
+        tracebacks_left = LIMIT_MAX
+        listed: set[str] = set()  # several histories may have a task, each on another page
+        for portion in _portions(tasks):
+            some = [task for task in portion if task.uuid not in listed]
+            listed.update(task.uuid for task in some)
+            # Only a lookup by id has the traceback.
+            failed = [it.uuid for it in some if it.exception and not it.traceback][:tracebacks_left]
+            tracebacks_left -= len(failed)
+            details = self._service.task_reports.sightings(failed) if failed else {}
+            children.learn(some)
+            yield {it.uuid: _shown(details.get(it.uuid, it), children.of(it.uuid)) for it in some}
 
     @operation("Show a task", "GET /api/task/info/{task}", takes=None)
     def show_task(self, req: ApiRequest, task: str) -> FlowerTask:
@@ -124,6 +159,12 @@ class FlowerTasksResource:
         recorded = self._service.task_charts.names(ChartFilter(hours=max(STEPS_MIN)))
         names = {each.name for each in recorded} | {name for _, name in self._counters.rows}
         return {"task-types": sorted(filter(None, names))}
+
+
+def _portions(items: Iterable[T]) -> Iterator[list[T]]:
+    rest = iter(items)
+    while some := list(islice(rest, FOUND_AT_A_TIME)):
+        yield some
 
 
 def _within_history(count: int) -> int:
@@ -149,11 +190,9 @@ def _filter_of(given: Arguments, limit: int) -> TaskFilter:
     )
 
 
-def _tests_of(given: Arguments) -> list[search.Test]:
+def _tests_of(given: Arguments, query: search.Query | None) -> list[search.Test]:
     """Return the tests for the rest. A task that no worker has received is in any period."""
-    tests: list[search.Test] = []
-    if query := given.text("search"):
-        tests.append(search.compiled(query))
+    tests = [] if query is None else [query.test]
     if (given.text("state") or "").upper() in search.HELD:
         tests.append(lambda task: search.state_of(task) == task.state)
     if start := _moment(given, "received_start"):
@@ -172,20 +211,16 @@ def _moment(given: Arguments, name: str) -> float | None:
         raise refusal(400, f"Invalid {name}, expected format 'YYYY-MM-DD HH:MM'") from None
 
 
-def _first_sorted(tasks: Iterator[TaskSighting], sort_by: str, count: int) -> list[TaskSighting]:
-    """Return the first tasks in an order. They come with their latest event first."""
+def _first_sorted(tasks: Iterator[TaskSighting], sort_by: str, count: int) -> list[str]:
+    """Return the ids of the first tasks in an order. They come with their latest event first."""
     value_of = _SORT_KEYS.get(sort_by.lstrip("-"))
     if value_of is None:
         raise refusal(400, f"Invalid sort_by '{sort_by}', expected one of {', '.join(_SORT_KEYS)}")
     candidates: Iterable[TaskSighting] = tasks
-    if sort_by in {"-received", "-started"}:
+    if sort_by in _LATEST_FIRST:
         candidates = _until_older(tasks, value_of, count)
     choose = heapq.nlargest if sort_by.startswith("-") else heapq.nsmallest
-    return choose(count, candidates, key=partial(_with_id, value_of))
-
-
-def _with_id(value_of: Callable[[TaskSighting], Any], task: TaskSighting) -> tuple[Any, str]:
-    return value_of(task), task.uuid
+    return [uuid for _, uuid in choose(count, ((value_of(it), it.uuid) for it in candidates))]
 
 
 def _until_older(

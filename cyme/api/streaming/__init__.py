@@ -1,1 +1,1 @@
-"""Sends server-sent events to many clients at once."""
+"""Sends server-sent events to many clients at once, and long replies in pieces."""

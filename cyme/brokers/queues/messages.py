@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+import msgspec
+
 from cyme.brokers.queues.readers import sent_at
 from cyme.models.open_tasks import OpenTask
 from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
@@ -90,6 +92,9 @@ def _groups_of_chain(body: object) -> Iterator[object]:
 
 def json_or_none(text: str | bytes) -> object:
     try:
-        return json.loads(text)
+        try:
+            return msgspec.json.decode(text)
+        except ValueError:  # kombu also writes NaN and lone surrogates, which are no JSON
+            return json.loads(text)
     except (ValueError, RecursionError):
         return None

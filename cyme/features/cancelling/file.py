@@ -63,6 +63,10 @@ class CancelledTasks:
     def __contains__(self, task_id: object) -> bool:
         return isinstance(task_id, str) and self.covers(task_id, app="")
 
+    def has_entry(self, task_id: str) -> bool:
+        """Return whether an id may be cancelled. ``covers`` tells for which apps it is."""
+        return task_id in self._moments
+
     def covers(self, task_id: str, app: str) -> bool:
         """Return whether an id is cancelled for an app's instances, or else for other workers."""
         if task_id not in self._moments or is_tombstone(task_id) or is_scope_entry(task_id):

@@ -11,7 +11,8 @@ later tasks. The search therefore collects ids, from three sources:
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
+from functools import lru_cache
 from typing import NamedTuple
 
 from msgspec import Struct, field
@@ -32,6 +33,9 @@ from cyme.values import replace
 from cyme.worker_protocol.cancelled_ids import is_reusable
 
 _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
+
+#: A search remembers the apps for this many pairs of a queue and a name.
+_KINDS_KEPT = 4096
 
 
 class CancelRequest(Struct, frozen=True, kw_only=True):
@@ -116,6 +120,7 @@ class CancelSearch:
         self._is_in_time = matcher(
             TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
+        self._apps_in = lru_cache(_KINDS_KEPT)(plan.apps_of)
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
         self.ambiguous: set[str] = set()
@@ -188,21 +193,26 @@ class CancelSearch:
     def _add(self, task: OpenTask, node: str, state: str) -> None:
         if task.uuid in self.by_events:
             self._seen.add(task.uuid)
-        apps = self._apps_of(task, node)
-        is_cancelled = any(self.was_cancelled(each, apps) for each in (task.uuid, *task.groups))
-        if is_cancelled and not task.runs:
+        if self._is_cancelled(task, node) and not task.runs:
             self.still_waiting.add(task.uuid)
         elif self._is_chosen(task, node, state):
             self.matches[task.uuid] = Match(task, node)
         if task.uuid in self.matches or task.uuid in self.still_waiting:
             self._note_apps(task, node)
 
+    def _is_cancelled(self, task: OpenTask, node: str) -> bool:
+        for each in filter(self.cancelled.has_entry, (task.uuid, *task.groups)):
+            if self.was_cancelled(each, self._apps_of(task, node)):
+                return True
+        return False
+
     def _note_apps(self, task: OpenTask, node: str) -> None:
-        if self._is_of_other_app(task, node):
+        reusable = list(filter(is_reusable, (task.uuid, *task.groups)))
+        if not reusable or self._is_of_other_app(task, node):
             return
         # A worker may return the message to a queue that other apps consume too.
-        apps = self._apps_of(task, node) | self.plan.apps_of(task.queue, task.name)
-        for each in filter(is_reusable, (task.uuid, *task.groups)):
+        apps = self._apps_of(task, node) | self._apps_in(task.queue, task.name)
+        for each in reusable:
             self._found_in[each].update(apps)
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
@@ -267,10 +277,9 @@ class CancelSearch:
         shadow = task.shadow or base.shadow
         return replace(base, name=task.name, shadow=shadow, queue=queue, worker=node, state=state)
 
-    def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
-        apps = frozenset(self.plan.apps_of(task.queue, task.name))
+    def _apps_of(self, task: OpenTask, node: str) -> Set[str]:
         own = self.locate(node).app if node in self.plan.instances else None
-        return apps if own is None else frozenset({own})
+        return self._apps_in(task.queue, task.name) if own is None else {own}
 
 
 class Finds(NamedTuple):

@@ -297,7 +297,7 @@ class TaskReports(UseCases):
     def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
         """Yield the tasks, but for the failures that an operator has run again."""
         rest = iter(tasks)
-        while some := list(islice(rest, FOUND_AT_A_TIME)):
+        while some := list(islice(rest, PAGE_MAX)):
             notes, _ = self.operators_notes([it.uuid for it in some if it.state in UNDONE])
             yield from (each for each in some if not is_closed(notes.get(each.uuid, ()), each))
 

@@ -38,7 +38,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.vitals import TaskSighting
-from cyme.monitoring.workflows import workflow_task
+from cyme.monitoring.workflows import WorkflowTask, workflow_task
 from cyme.peers.remote import remote
 from cyme.text.corrections import Correction
 
@@ -124,15 +124,9 @@ class Workflows(UseCases):
         own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
         return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)
 
-    def children_of(self, tasks: Sequence[TaskSighting]) -> dict[str, list[str]]:
-        """Return the sorted ids of the tasks that each of some tasks has sent."""
-        roots = list({task.root or task.uuid for task in tasks})
-        tied = self._facts.with_roots(roots, limit=SELECTED_MAX, timeout_s=WORKFLOW_TIMEOUT_S)
-        children: dict[str, list[str]] = {}
-        pairs = {(it.uuid, it.parent) for it in tied} | {(it.uuid, it.parent or "") for it in tasks}
-        for uuid, parent in sorted(pairs):
-            children.setdefault(parent, []).append(uuid)
-        return children
+    def below(self, roots: Sequence[str], limit: int) -> list[WorkflowTask]:
+        """Return about ``limit`` of the tasks that have one of some roots."""
+        return self._facts.with_roots(roots, limit=limit, timeout_s=WORKFLOW_TIMEOUT_S)
 
     def _shape(self, uuid: str) -> tuple[Shape, bool]:
         gathered = self._facts.gather(uuid, limit=SELECTED_MAX, timeout_s=WORKFLOW_TIMEOUT_S)

@@ -61,6 +61,11 @@ class HistoryQueries:
         tasks = chain.from_iterable(each.tasks for each in parts)
         return Matches(nlargest(limit, tasks, lambda it: position_of(it.at, it.uuid)), is_late)
 
+    def start_of_newest(self, wanted: TaskFilter, count: int, *, timeout_s: float) -> float:
+        """Return a time from which on at least ``count`` written tasks match; else 0."""
+        parts, _ = self._read(search.start_of_newest, wanted, count, timeout_s=timeout_s)
+        return max(parts, default=0.0)
+
     def first(
         self, wanted: TaskFilter, by: TaskOrder, limit: int, *, timeout_s: float
     ) -> list[TaskSighting]:

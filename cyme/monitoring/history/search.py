@@ -20,7 +20,7 @@ from typing import Final
 
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Kind
-from cyme.monitoring.history import schema, words
+from cyme.monitoring.history import hints, schema, words
 from cyme.monitoring.history.columns import (
     BRIEF_COLUMNS,
     COLUMNS,
@@ -45,6 +45,7 @@ from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.monitoring.workflows import Ties, WorkflowTask
+from cyme.values import replace
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
 #: because it is slower.
@@ -165,6 +166,13 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             (json.dumps(positions),),
         )
         return Matches([sighting(row) for row in rows], is_late=not is_in_time)
+
+
+def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
+    """Return the time from which on ``count`` tasks match; 0 if fewer do. Raises like a search."""
+    with reading(path, timeout_s) as db:
+        positions = _Search(db, wanted, count).positions()
+    return moment_at(positions[-1]) if len(positions) >= count else 0.0
 
 
 def tied(
@@ -312,14 +320,26 @@ class _Search:
                 continue
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
-        if wanted.states and TaskState.SUCCESS not in wanted.states:
+        is_no_success = wanted.states and TaskState.SUCCESS not in wanted.states
+        if is_no_success:
             has_labels.append(schema.IS_NO_SUCCESS)  # SQLite uses that index only with these words
         if wanted.hidden:
             self._values["hidden"] = json.dumps(wanted.hidden)
             has_labels.append("name NOT IN (SELECT value FROM json_each(:hidden))")
-        self._has_labels = " AND ".join(has_labels) or "true"
         if wanted.has_gap:
             related.append(words.WITH_GAP)
+        #: Whether the index of labels reaches the tasks without reading many others.
+        self._is_rare = not related and bool(is_no_success or wanted.names or wanted.workers)
+        if wanted.hint and wanted.hint.texts:
+            has_texts, values = hints.may_have_texts(wanted.hint.texts)
+            self._values |= values
+            (has_labels if self._is_rare else related).append(has_texts)
+        elif wanted.hint and not wanted.text:
+            first, until = bounds_of(replace(wanted, cursor=None))  # the same for all pages
+            within = [*related, *has_labels, f"position >= {first:d}", f"position < {until:d}"]
+            rows = f"{_FROM_LABELS if self._is_rare else _FROM} WHERE {' AND '.join(within)}"
+            related.append(hints.is_among_first(db, wanted.hint, rows))
+        self._has_labels = " AND ".join(has_labels) or "true"
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
@@ -461,8 +481,9 @@ class _Search:
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
+        source = "FROM tasks" if where == "true" else _FROM
         return self._positions_of(
-            f"SELECT position {_FROM} WHERE {where} AND position >= :first AND position < :until"
+            f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",
             {"first": first, "until": until},
         )

@@ -13,6 +13,7 @@ from msgspec import Struct
 from cyme.errors import InvalidRequest
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.states import STATES
+from cyme.monitoring.listing.hints import Hint
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.values.matching import has_gap, has_part, has_text, has_value
@@ -65,6 +66,7 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
         has_gap: Whether a part of its arguments must be missing.
         hidden: Its name must be none of these. Only lists use them.
         is_brief: Whether the tasks may come without their values, such as arguments and results.
+        hint: Which of the matching tasks a branch may leave out.
     """
 
     apps: tuple[str, ...] | None = None
@@ -90,6 +92,7 @@ class TaskFilter(Struct, frozen=True, kw_only=True):
     has_gap: bool = False
     hidden: tuple[str, ...] = ()
     is_brief: bool = False
+    hint: Hint | None = None
 
     def choices(self) -> dict[str, tuple[str, ...]]:
         """Return the values that some fields of a task must have one of, by the field."""
@@ -180,7 +183,14 @@ def matcher(
         checks.append(lambda task: has_gap(task.args, task.kwargs))
     if wanted.text:
         checks.append(partial(_contains, wanted))
-    return lambda task: all(check(task) for check in checks)
+    return partial(_passes, checks)
+
+
+def _passes(checks: list[Callable[[Any], bool]], task: SeenTask | TaskSighting) -> bool:
+    for check in checks:  # noqa: SIM110 - a generator takes longer than the checks
+        if not check(task):
+            return False
+    return True
 
 
 def _checks_of_fields(wanted: TaskFilter) -> list[Callable[[Any], bool]]:

@@ -146,10 +146,11 @@ class KnownTasks:
 
     def _newer_than_written(self) -> dict[str, SeenTask]:
         ledgers = self._collecting.ledgers().values()
-        heard = chain.from_iterable(ledger.recents for ledger in ledgers)
         if self._history.is_well:  # the file has the current state of the other tasks
-            waiting = (task for task in heard if task.waits_again)
-            heard = chain(self._history.unwritten(), waiting)
+            waiting = (ledger.recents.waiting_again() for ledger in ledgers)
+            heard = chain(self._history.unwritten(), *waiting)
+        else:
+            heard = chain.from_iterable(ledger.recents for ledger in ledgers)
         return {task.uuid: task for task in heard}
 
     def _written(
@@ -158,6 +159,8 @@ class KnownTasks:
         """Return the written tasks, except those in ``outdated_ids``, whose rows are outdated."""
         sightings: list[TaskSighting] = []
         deadline = self._clock.monotonic() + timeout_s
+        if (hint := wanted.hint) is not None:  # outdated rows must not take the places of others
+            wanted = replace(wanted, hint=replace(hint, count=hint.count + len(outdated_ids)))
         while True:
             written = self._queries.search(wanted, limit, timeout_s=timeout_s)
             sightings += [task for task in written.tasks if task.uuid not in outdated_ids]
@@ -194,5 +197,7 @@ class KnownTasks:
 
     def seen(self, uuid: str) -> SeenTask | None:
         """Return a recent task from memory. Never waits."""
-        tasks = (ledger.recents.find(uuid) for ledger in self._collecting.ledgers().values())
-        return next((task for task in tasks if task is not None), None)
+        for ledger in self._collecting.ledgers().values():
+            if (task := ledger.recents.find(uuid)) is not None:
+                return task
+        return None

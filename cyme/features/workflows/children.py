@@ -1,0 +1,37 @@
+"""Finds the children of the tasks in a long list, one part of the list after the other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.workflows import WorkflowTask
+
+
+class Children:
+    """Reads each workflow once, however many parts of the list have its tasks."""
+
+    def __init__(self, below: Callable[[Sequence[str], int], list[WorkflowTask]]) -> None:
+        self._below = below
+        self._left = SELECTED_MAX
+        self._read: set[str] = set()  # the roots of the workflows
+        self._by_parent: dict[str, set[str]] = {}
+
+    def learn(self, tasks: Sequence[TaskSighting]) -> None:
+        roots = {task.root or task.uuid for task in tasks} - self._read
+        if roots and self._left > 0:
+            tied = self._below(list(roots), self._left)
+            self._left -= len(tied)
+            self._read.update(task.root for task in tied)
+            self._add(tied)
+        self._add(tasks)
+
+    def of(self, uuid: str) -> list[str]:
+        """Return the sorted ids of the tasks that a learned task has sent."""
+        return sorted(self._by_parent.get(uuid, ()))
+
+    def _add(self, tasks: Iterable[TaskSighting | WorkflowTask]) -> None:
+        for task in tasks:
+            if task.parent:
+                self._by_parent.setdefault(task.parent, set()).add(task.uuid)
