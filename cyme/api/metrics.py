@@ -5,15 +5,14 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Mapping
-from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 import falcon
 
 from cyme.api.metering.dashboard import dashboard
+from cyme.api.metering.exposition import exposition
 from cyme.api.metering.table import OTHER
 from cyme.api.operations import ApiRequest, operation
-from cyme.greenlets.late_import import late_import
 from cyme.monitoring.histogram import Histogram
 
 if TYPE_CHECKING:
@@ -31,21 +30,15 @@ class MetricsResource:
     def __init__(self, collector: MetricsCollector) -> None:
         self._collector = collector
 
-    @cached_property
-    def _registry(self) -> Any:
-        prometheus = late_import("prometheus_client")
-        registry = prometheus.CollectorRegistry(auto_describe=False)
-        registry.register(self._collector)
-        prometheus.ProcessCollector(registry=registry)
-        return registry
-
     @operation("Show the metrics of a branch", "GET /metrics", content={TEXT_FORMAT: str})
     def show_metrics(self, req: ApiRequest) -> None:
         """Answer in Prometheus's text format, or as OpenMetrics if the client asks for that."""
-        choose_encoder = late_import("prometheus_client").exposition.choose_encoder
-        encoder, req.resp.content_type = choose_encoder(req.get_header("Accept") or "")
         app = req.caller.app
-        req.resp.data = encoder(self._registry if app is None else self._collector.of_app(app))
+        collector = self._collector if app is None else self._collector.of_app(app)
+        accept = req.get_header("Accept") or ""
+        body, content_type = exposition(collector.collect(), accept, with_process=app is None)
+        req.resp.content_type = content_type
+        req.resp.data = body
 
     @operation("Generate a Grafana dashboard", "GET /metrics/dashboard")
     def show_dashboard(self, req: ApiRequest) -> Mapping[str, Any]:

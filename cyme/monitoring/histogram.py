@@ -23,3 +23,10 @@ class Histogram:
     def up_to(self) -> list[int]:
         """Return the cumulative count for each bound, followed by the total count."""
         return list(accumulate(self._counts))
+
+    def __add__(self, other: Histogram) -> Histogram:
+        """Return the observations of two histograms with the same bounds."""
+        both = Histogram(self.bounds)
+        both.total = self.total + other.total
+        both._counts = [a + b for a, b in zip(self._counts, other._counts, strict=True)]
+        return both

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from itertools import chain
+from typing import Final, NamedTuple
 
 import falcon
 
@@ -13,16 +14,37 @@ from cyme.api.auth import Authenticator
 from cyme.api.flower.counters import EventCounters
 from cyme.api.flower.fleet import Fleet
 from cyme.api.metering.collector import MetricsCollector
+from cyme.api.metering.exposition import Family, Row, exposition
+from cyme.api.metering.table import counter, gauge, histogram
 from cyme.api.metrics import TEXT_FORMAT
 from cyme.api.operations import ApiRequest, operation
 from cyme.errors import CymeError
-from cyme.greenlets.late_import import late_import
 from cyme.models.access import Caller
 from cyme.models.latest import Latest
 from cyme.models.task_events import RECEIVED, STARTED
 from cyme.monitoring.heard_workers import WORKERS_MAX
 from cyme.monitoring.seen_task import SeenTask
 from cyme.service.service import Service
+
+_TASK: Final = ("worker", "task")
+_ONLINE: Final = gauge("flower_worker_online", "Whether a worker is online.", "worker")
+_ACTIVE: Final = gauge(
+    "flower_worker_number_of_currently_executing_tasks",
+    "The tasks that a worker is running.",
+    "worker",
+)
+_EVENTS: Final = counter("flower_events_total", "The events of tasks.", *_TASK, "type")
+_RUNTIMES: Final = histogram("flower_task_runtime_seconds", "The run times of tasks.", *_TASK)
+_PREFETCHED: Final = gauge(
+    "flower_worker_prefetched_tasks",
+    "The tasks without an ETA that a worker has received and not started.",
+    *_TASK,
+)
+_WAITED: Final = gauge(
+    "flower_task_prefetch_time_seconds",
+    "How long the latest running task had waited in its worker.",
+    *_TASK,
+)
 
 
 class WorkerGauges(NamedTuple):
@@ -67,59 +89,26 @@ class FlowerCollector:
         for node in purged:
             del self._workers[node]
 
-    def collect(self) -> list[Any]:
-        core = late_import("prometheus_client.core")
-        workers = self.workers()
-        return [
-            *self._of_workers(core, workers),
-            *self._of_events(core),
-            *self._of_held_tasks(core, workers),
+    def collect(self) -> Iterator[Family]:
+        workers = dict(self.workers())
+        yield Family(_ONLINE, [((node,), each.is_online) for node, each in workers.items()])
+        yield Family(_ACTIVE, [((node,), each.active) for node, each in workers.items()])
+        yield from self._of_events()
+        yield from self._of_held_tasks(workers)
+
+    def _of_events(self) -> Iterator[Family]:
+        rows = list(self._counters.rows.items())
+        events: list[Row] = [
+            ((*labels, f"task-{kind}"), count)
+            for labels, row in rows
+            for kind, count in row.events.items()
         ]
-
-    def _of_workers(self, core: Any, workers: Mapping[str, WorkerGauges]) -> Iterator[Any]:
-        online = core.GaugeMetricFamily(
-            "flower_worker_online", "Whether a worker is online.", labels=["worker"]
-        )
-        active = core.GaugeMetricFamily(
-            "flower_worker_number_of_currently_executing_tasks",
-            "The tasks that a worker is running.",
-            labels=["worker"],
-        )
-        for node, worker in workers.items():
-            online.add_metric([node], worker.is_online)
-            active.add_metric([node], worker.active)
-        yield from (online, active)
-
-    def _of_events(self, core: Any) -> Iterator[Any]:
-        events = core.CounterMetricFamily(
-            "flower_events", "The events of tasks.", labels=["worker", "task", "type"]
-        )
-        runtimes = core.HistogramMetricFamily(
-            "flower_task_runtime_seconds", "The run times of tasks.", labels=["worker", "task"]
-        )
-        for labels, row in self._counters.rows.items():
-            for kind, count in row.events.items():
-                events.add_metric([*labels, f"task-{kind}"], count)
-            if row.runtimes.total:
-                bounds = [*map(str, row.runtimes.bounds), "+Inf"]
-                buckets = list(zip(bounds, row.runtimes.up_to(), strict=True))
-                runtimes.add_metric(labels, buckets, row.runtimes.total)
         ledgers = self._service.telemetry.collecting.ledgers().values()
-        for own, count in sum((Counter(it.own_events) for it in ledgers), Counter()).items():
-            events.add_metric(own, count)
-        yield from (events, runtimes)
+        events += sum((Counter(it.own_events) for it in ledgers), Counter()).items()
+        yield Family(_EVENTS, events)
+        yield Family(_RUNTIMES, [(labels, it.runtimes) for labels, it in rows if it.runtimes.total])
 
-    def _of_held_tasks(self, core: Any, workers: Mapping[str, WorkerGauges]) -> Iterator[Any]:
-        prefetched = core.GaugeMetricFamily(
-            "flower_worker_prefetched_tasks",
-            "The tasks without an ETA that a worker has received and not started.",
-            labels=["worker", "task"],
-        )
-        waited = core.GaugeMetricFamily(
-            "flower_task_prefetch_time_seconds",
-            "How long the latest running task had waited in its worker.",
-            labels=["worker", "task"],
-        )
+    def _of_held_tasks(self, workers: Mapping[str, WorkerGauges]) -> Iterator[Family]:
         counts: Counter[tuple[str, str]] = Counter()
         waits_s = {}
         for task in self._held(workers):
@@ -127,12 +116,9 @@ class FlowerCollector:
                 counts[task.worker, task.name] += 1
             elif task.started_at and task.received_at:
                 waits_s[task.worker, task.name] = task.started_at - task.received_at
-        for labels, row in self._counters.rows.items():
-            if row.events[RECEIVED]:
-                prefetched.add_metric(labels, counts[labels])
-            if row.events[STARTED]:
-                waited.add_metric(labels, waits_s.get(labels, 0.0))
-        yield from (prefetched, waited)
+        rows = list(self._counters.rows.items())
+        yield Family(_PREFETCHED, [(at, counts[at]) for at, row in rows if row.events[RECEIVED]])
+        yield Family(_WAITED, [(at, waits_s.get(at, 0)) for at, row in rows if row.events[STARTED]])
 
     def _held(self, workers: Mapping[str, WorkerGauges]) -> Iterator[SeenTask]:
         online = {node for node, each in workers.items() if each.is_online}
@@ -158,18 +144,14 @@ class FlowerMetricsResource:
     @operation("Show the metrics", "GET /metrics", is_public=True, takes=None)
     def show_metrics(self, req: ApiRequest) -> None:
         """Add Cyme's own metrics only for a caller who has logged in, as they say more."""
-        prometheus = late_import("prometheus_client")
-        registry = prometheus.CollectorRegistry(auto_describe=False)
         caller = self._logged_in(req)
-        if caller is not None and caller.app is not None:
-            registry.register(self._of_cyme.of_app(caller.app))
+        app = None if caller is None else caller.app
+        if app is not None:
+            families = self._of_cyme.of_app(app).collect()
         else:
-            registry.register(self._of_flower)
-            prometheus.ProcessCollector(registry=registry)
-            if caller is not None:
-                registry.register(self._of_cyme)
+            families = chain(self._of_flower.collect(), self._of_cyme.collect() if caller else ())
         req.resp.content_type = TEXT_FORMAT
-        req.resp.data = prometheus.generate_latest(registry)
+        req.resp.data, _ = exposition(families, TEXT_FORMAT, with_process=app is None)
 
     def _logged_in(self, req: ApiRequest) -> Caller | None:
         with suppress(CymeError):

@@ -12,15 +12,15 @@ import platform
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cyme.api.auth import Authenticator
-from cyme.api.metering.table import METRICS, OTHER, MetricKind
+from cyme.api.metering.exposition import Family, Row
+from cyme.api.metering.table import METRICS, OTHER
 from cyme.api.metrics import Meter
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
-from cyme.greenlets.cooperation import cooperatively
-from cyme.greenlets.late_import import late_import
+from cyme.greenlets.cooperation import giving_way
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
@@ -33,14 +33,6 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
 from cyme.runtime.build import build_version
 from cyme.service.service import Service
-
-if TYPE_CHECKING:
-    from prometheus_client.core import Metric as Family
-    from prometheus_client.samples import Sample
-
-#: Yield to other greenlets after this many samples. Any sender of task events can increase the
-#: number of samples.
-SAMPLES_PER_BATCH: Final = 500
 
 #: Maximum numbers of instances, queues and workers that are reported by name.
 INSTANCES_MAX: Final = 1_000
@@ -68,16 +60,6 @@ _TASK_EVENTS: Final = {
     for kind in TaskEventKind
 }
 
-#: The values of a metric, each with its label values in order.
-Rows = Iterable[tuple[tuple[object, ...], float]]
-
-
-class _Samples(list["Sample"]):
-    """Samples whose iteration yields to other greenlets. A histogram's are iterated twice."""
-
-    def __iter__(self) -> Iterator[Sample]:
-        return cooperatively(super().__iter__(), SAMPLES_PER_BATCH)
-
 
 class AppCollector:
     """Keeps the samples of one app, its queues and its workers."""
@@ -93,10 +75,14 @@ class AppCollector:
         yield from _of_workers(service, self.app)
         consumed = self._consumed_alone()
         for family in self.whole.without_workers():
-            own = (each for each in family.samples if self._is_own(each.labels, consumed))
-            family.samples = _Samples(own)
-            if family.samples:
-                yield family
+            names = family.metric.labels
+            own = [
+                (values, figure)
+                for values, figure in giving_way(family.rows)
+                if self._is_own(dict(zip(names, map(str, values), strict=False)), consumed)
+            ]
+            if own:
+                yield Family(family.metric, own)
 
     def _consumed_alone(self) -> set[tuple[str, str]]:
         """Return the node names of its watched workers, with each queue that no other app has."""
@@ -158,9 +144,7 @@ class MetricsCollector:
             _of_harm(ledgers.values()),
             _of_task_usage(ledgers.values()),
         ):
-            for family in cooperatively(families, 1):
-                family.samples = _Samples(family.samples)
-                yield family
+            yield from giving_way(families)
 
     def of_app(self, app: str) -> AppCollector:
         return AppCollector(self, app)
@@ -305,10 +289,10 @@ def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:
 def _of_tasks(ledgers: Mapping[str, TaskLedger]) -> Iterator[Family]:
     counts = [row for ledger in ledgers.values() for row in ledger.metrics.counts()]
     together = len(counts) > TASK_ROWS_MAX
-    rows: dict[TaskEventKind, Counter[tuple[object, ...]]] = {
-        kind: Counter() for kind in _TASK_EVENTS
+    rows: dict[TaskEventKind, dict[tuple[str, ...], int]] = {
+        kind: defaultdict(int) for kind in _TASK_EVENTS
     }
-    for row in cooperatively(counts, SAMPLES_PER_BATCH):
+    for row in giving_way(counts):
         worker = OTHER if together else row.worker
         rows[row.kind][row.name, row.queue, worker, row.exception] += row.count
         if row.kind is not TaskEventKind.SENT:
@@ -354,7 +338,7 @@ def _of_workers(service: Service, app: str | None = None) -> Iterator[Family]:
     watched = service.running_workers.watched(app)
     answering = [each.node for each in watched if each.answers]
     supervised = filter(is_shown, service.vitals.nodes_running(listening))
-    for node in cooperatively(chain(supervised, answering), SAMPLES_PER_BATCH):
+    for node in giving_way(chain(supervised, answering)):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
     yield _family("celery_worker_up", [((node,), is_up) for node, is_up in up.items()])
@@ -390,28 +374,8 @@ def _of_task_usage(ledgers: Iterable[TaskLedger]) -> Iterator[Family]:
 # --- families ------------------------------------------------------------------------------------
 
 
-def _empty(name: str) -> Family:
-    metric = METRICS[name]
-    core = late_import("prometheus_client.core")
-    family: Family = core.Metric(metric.family, metric.help, str(metric.kind))
-    return family
-
-
-def _sample(name: str, labels: dict[str, str], value: float) -> Sample:
-    sample: Sample = late_import("prometheus_client.core").Sample(name, labels, value)
-    return sample
-
-
-def _labels(name: str, values: tuple[object, ...]) -> dict[str, str]:
-    # Not strict, because only the metric of failed tasks has the label ``exception``.
-    return dict(zip(METRICS[name].labels, map(str, values), strict=False))
-
-
-def _family(name: str, rows: Rows) -> Family:
-    assert METRICS[name].kind is not MetricKind.HISTOGRAM
-    family = _empty(name)
-    family.samples = [_sample(name, _labels(name, key), float(value)) for key, value in rows]
-    return family
+def _family(name: str, rows: Iterable[Row]) -> Family:
+    return Family(METRICS[name], list(rows))
 
 
 def _single(name: str, value: float) -> Family:
@@ -425,17 +389,7 @@ def _values(name: str, values: Iterable[str], counts: Mapping[str, int]) -> Fami
 
 def _histogram(name: str, rows: Iterable[tuple[tuple[object, ...], Histogram]]) -> Family:
     """Return histograms by their labels; those with the same bounds and labels are added up."""
-    family = _empty(name)
-    by_key: defaultdict[tuple[object, ...], list[Histogram]] = defaultdict(list)
+    by_key: dict[tuple[object, ...], Histogram] = {}
     for key, each in rows:
-        by_key[key].append(each)
-    for key, same in by_key.items():
-        labels = _labels(name, key)
-        up_to = [sum(counts) for counts in zip(*(each.up_to() for each in same), strict=True)]
-        for bound, count in zip((*map(str, same[0].bounds), "+Inf"), up_to, strict=True):
-            bucket = _sample(f"{name}_bucket", {**labels, "le": bound}, float(count))
-            family.samples.append(bucket)
-        family.samples.append(_sample(f"{name}_count", labels, float(up_to[-1])))
-        total = sum(each.total for each in same)
-        family.samples.append(_sample(f"{name}_sum", labels, total))
-    return family
+        by_key[key] = by_key[key] + each if key in by_key else each
+    return _family(name, by_key.items())

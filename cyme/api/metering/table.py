@@ -45,110 +45,108 @@ class Metric(Struct, frozen=True, kw_only=True):
         return (self.name,)
 
 
-def _counter(name: str, text: str, *labels: str) -> Metric:
+def counter(name: str, text: str, *labels: str) -> Metric:
     return Metric(name=name, kind=MetricKind.COUNTER, help=text, labels=labels)
 
 
-def _gauge(name: str, text: str, *labels: str) -> Metric:
+def gauge(name: str, text: str, *labels: str) -> Metric:
     return Metric(name=name, kind=MetricKind.GAUGE, help=text, labels=labels)
 
 
-def _histogram(name: str, text: str, *labels: str) -> Metric:
+def histogram(name: str, text: str, *labels: str) -> Metric:
     return Metric(name=name, kind=MetricKind.HISTOGRAM, help=text, labels=labels)
 
 
 _TASK = ("name", "queue_name", "hostname")
 
 _BRANCH: Final = (
-    _gauge(
+    gauge(
         "cyme_build_info",
         "Always 1; the labels identify the branch and its version",
         "version",
         "python",
     ),
-    _gauge("cyme_load", "The load average of the machine over one minute"),
-    _gauge("cyme_memory_bytes", "Resident memory of the branch's own process"),
-    _gauge("cyme_hub_lag_seconds", "The recent lag of the branch's event loop"),
-    _gauge("cyme_instances", "Instances that the branch owns", "state"),
-    _gauge(
+    gauge("cyme_load", "The load average of the machine over one minute"),
+    gauge("cyme_memory_bytes", "Resident memory of the branch's own process"),
+    gauge("cyme_hub_lag_seconds", "The recent lag of the branch's event loop"),
+    gauge("cyme_instances", "Instances that the branch owns", "state"),
+    gauge(
         "cyme_instance_cpu_cores",
         "CPU cores that an instance's worker uses, all its processes together",
         *("app", "instance_name"),
     ),
-    _gauge(
+    gauge(
         "cyme_instance_memory_bytes",
         "Resident memory of an instance's processes; a shared page counts for each of them",
         *("app", "instance_name"),
     ),
-    _gauge(
+    gauge(
         "cyme_instance_used_memory_bytes",
         "Memory of an instance's processes, with shared pages counted once",
         *("app", "instance_name"),
     ),
-    _gauge("cyme_alerts", "Alerts that are firing on this branch", "kind"),
-    _counter("cyme_restarts_total", "Worker restarts, also those of deploys"),
-    _counter("cyme_crashes_total", "Workers that ended unasked, or hung"),
-    _histogram("cyme_supervisor_pass_seconds", "The duration of the supervisor's passes"),
-    _gauge("cyme_broker_up", "Whether a broker in use answers", "broker"),
-    _counter("cyme_broker_surveys_total", "Polls of a broker's workers", "broker"),
-    _counter("cyme_broker_survey_failures_total", "Polls that the broker did not answer", "broker"),
+    gauge("cyme_alerts", "Alerts that are firing on this branch", "kind"),
+    counter("cyme_restarts_total", "Worker restarts, also those of deploys"),
+    counter("cyme_crashes_total", "Workers that ended unasked, or hung"),
+    histogram("cyme_supervisor_pass_seconds", "The duration of the supervisor's passes"),
+    gauge("cyme_broker_up", "Whether a broker in use answers", "broker"),
+    counter("cyme_broker_surveys_total", "Polls of a broker's workers", "broker"),
+    counter("cyme_broker_survey_failures_total", "Polls that the broker did not answer", "broker"),
 )
 
 _HTTP: Final = (
-    _counter("cyme_http_requests_total", "Requests answered", "route", "method", "status"),
-    _histogram("cyme_http_request_seconds", "Time until a request was answered", "route"),
-    _counter("cyme_http_token_failures_total", "Requests with an unknown token"),
-    _gauge("cyme_event_streams", "Clients that follow events"),
+    counter("cyme_http_requests_total", "Requests answered", "route", "method", "status"),
+    histogram("cyme_http_request_seconds", "Time until a request was answered", "route"),
+    counter("cyme_http_token_failures_total", "Requests with an unknown token"),
+    gauge("cyme_event_streams", "Clients that follow events"),
 )
 
 _CLUSTER: Final = (
-    _gauge("cyme_cluster_members", "Branches as this one sees them", "state"),
-    _gauge(
+    gauge("cyme_cluster_members", "Branches as this one sees them", "state"),
+    gauge(
         "cyme_cluster_fenced",
         "Whether the branch is fenced: it has not synchronized with the cluster yet",
     ),
-    _counter("cyme_cluster_messages_total", "Messages on the cluster's sockets", "outcome"),
-    _counter(
-        "cyme_cluster_faults_total", "Messages from other branches that violated the protocol"
-    ),
+    counter("cyme_cluster_messages_total", "Messages on the cluster's sockets", "outcome"),
+    counter("cyme_cluster_faults_total", "Messages from other branches that violated the protocol"),
 )
 
 _DATABASE: Final = (
-    _gauge("cyme_database_up", "Whether the branch's database accepts writes"),
-    _gauge("cyme_database_writes_waiting", "Database writes that are waiting"),
-    _counter("cyme_database_writes_total", "Completed database writes"),
-    _counter("cyme_database_commits_total", "Database commits"),
-    _counter("cyme_database_busy_seconds_total", "The total duration of database commits"),
+    gauge("cyme_database_up", "Whether the branch's database accepts writes"),
+    gauge("cyme_database_writes_waiting", "Database writes that are waiting"),
+    counter("cyme_database_writes_total", "Completed database writes"),
+    counter("cyme_database_commits_total", "Database commits"),
+    counter("cyme_database_busy_seconds_total", "The total duration of database commits"),
 )
 
 _QUEUES: Final = (
-    _gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
-    _gauge(
+    gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
+    gauge(
         "cyme_queue_length_incomplete",
         "Whether more messages may wait in a queue than its length shows",
         *("queue_name", "broker"),
     ),
-    _gauge(
+    gauge(
         "cyme_queue_reserved",
         "Tasks of a queue that workers have reserved and not started",
         *("queue_name", "broker"),
     ),
-    _gauge(
+    gauge(
         "cyme_queue_waiting",
         "Tasks that wait in a queue or are reserved by its workers",
         *("queue_name", "broker"),
     ),
-    _gauge(
+    gauge(
         "cyme_queue_figures_age_seconds",
         "How long ago the figures of a queue were read",
         *("queue_name", "broker"),
     ),
-    _gauge(
+    gauge(
         "celery_active_consumer_count",
         "Workers that consume from a queue",
         *("queue_name", "broker"),
     ),
-    _gauge(
+    gauge(
         "cyme_queue_oldest_seconds",
         "The age of the oldest message in a queue",
         *("queue_name", "broker"),
@@ -156,80 +154,80 @@ _QUEUES: Final = (
 )
 
 _SCALING: Final = (
-    _gauge("cyme_scaling_workers", "Workers of an app that the scaler counts", "app"),
-    _gauge("cyme_scaling_workers_wanted", "Workers that an app should have", "app"),
-    _gauge("cyme_scaling_group_workers_wanted", "Workers that a group should have", "app", "group"),
-    _gauge("cyme_scaling_workers_needed", "Workers that it needs now, without its bounds", "app"),
-    _gauge("cyme_scaling_wait_seconds", "How long a task that is sent now will wait", "app"),
+    gauge("cyme_scaling_workers", "Workers of an app that the scaler counts", "app"),
+    gauge("cyme_scaling_workers_wanted", "Workers that an app should have", "app"),
+    gauge("cyme_scaling_group_workers_wanted", "Workers that a group should have", "app", "group"),
+    gauge("cyme_scaling_workers_needed", "Workers that it needs now, without its bounds", "app"),
+    gauge("cyme_scaling_wait_seconds", "How long a task that is sent now will wait", "app"),
 )
 
 _LIMITS: Final = (
-    _gauge("cyme_limit_in_use", "Running tasks of a limit", "app", "name"),
-    _gauge("cyme_limit_at_once", "The most tasks that may run at a time, in total", "app", "name"),
-    _gauge("cyme_limit_waiting", "Tasks that wait for a limit", "app", "name"),
-    _gauge("cyme_limit_ready", "Waiting tasks that lack only a free worker", "app", "name"),
+    gauge("cyme_limit_in_use", "Running tasks of a limit", "app", "name"),
+    gauge("cyme_limit_at_once", "The most tasks that may run at a time, in total", "app", "name"),
+    gauge("cyme_limit_waiting", "Tasks that wait for a limit", "app", "name"),
+    gauge("cyme_limit_ready", "Waiting tasks that lack only a free worker", "app", "name"),
 )
 
 _SCHEDULE = ("app", "schedule")
 
 _SCHEDULES: Final = (
-    _gauge("cyme_schedule_leases", "Brokers on which this branch sends scheduled runs"),
-    _gauge("cyme_schedule_last_run_timestamp_seconds", "When the last run was due", *_SCHEDULE),
-    _gauge(
+    gauge("cyme_schedule_leases", "Brokers on which this branch sends scheduled runs"),
+    gauge("cyme_schedule_last_run_timestamp_seconds", "When the last run was due", *_SCHEDULE),
+    gauge(
         "cyme_schedule_last_run_delay_seconds",
         "The delay from the due time of the last run until a worker received it",
         *_SCHEDULE,
     ),
-    _gauge("cyme_schedule_next_run_timestamp_seconds", "When the next run is due", *_SCHEDULE),
+    gauge("cyme_schedule_next_run_timestamp_seconds", "When the next run is due", *_SCHEDULE),
 )
 
 _TASKS: Final = (
-    _counter("celery_task_sent_total", "Tasks sent", *_TASK),
-    _counter("celery_task_received_total", "Tasks that workers received", *_TASK),
-    _counter(
+    counter("celery_task_sent_total", "Tasks sent", *_TASK),
+    counter("celery_task_received_total", "Tasks that workers received", *_TASK),
+    counter(
         "celery_task_parked_total", "Tasks that workers received and a limit held back", *_TASK
     ),
-    _counter("celery_task_started_total", "Tasks started", *_TASK),
-    _counter("celery_task_succeeded_total", "Tasks that succeeded", *_TASK),
-    _counter("celery_task_failed_total", "Tasks that failed", *_TASK, "exception"),
-    _counter("celery_task_retried_total", "Task retries", *_TASK),
-    _counter("celery_task_revoked_total", "Tasks revoked", *_TASK),
-    _counter("celery_task_rejected_total", "Tasks rejected", *_TASK),
-    _counter(
+    counter("celery_task_started_total", "Tasks started", *_TASK),
+    counter("celery_task_succeeded_total", "Tasks that succeeded", *_TASK),
+    counter("celery_task_failed_total", "Tasks that failed", *_TASK, "exception"),
+    counter("celery_task_retried_total", "Task retries", *_TASK),
+    counter("celery_task_revoked_total", "Tasks revoked", *_TASK),
+    counter("celery_task_rejected_total", "Tasks rejected", *_TASK),
+    counter(
         "cyme_tasks_lost_total", "Tasks lost because their worker ended while they ran", *_TASK
     ),
-    _counter(
+    counter(
         "cyme_tasks_requeued_total",
         "Tasks that left their worker before it acknowledged them",
         *_TASK,
     ),
-    _counter("cyme_tasks_unknown_total", "Tasks that ended with an unknown outcome", *_TASK),
-    _histogram(
+    counter("cyme_tasks_unknown_total", "Tasks that ended with an unknown outcome", *_TASK),
+    histogram(
         "celery_task_runtime", "The runtime of successful tasks, in seconds", "name", "queue_name"
     ),
-    _histogram(
+    histogram(
         "celery_task_queue_wait_time",
         "How long tasks waited from their sending or their ETA to their start, in seconds",
         "name",
         "queue_name",
     ),
-    _counter("cyme_tasks_died_total", "Failed tasks whose process of the pool ended", "name"),
-    _counter("cyme_tasks_cured_total", "Tasks that succeeded at a retry after an error", "name"),
-    _histogram("cyme_task_cpu_seconds", "The processor time of a task's runs", "name"),
-    _histogram(
+    counter("cyme_tasks_died_total", "Failed tasks whose process of the pool ended", "name"),
+    counter("cyme_tasks_cured_total", "Tasks that succeeded at a retry after an error", "name"),
+    histogram("cyme_task_cpu_seconds", "The processor time of a task's runs", "name"),
+    histogram(
         "cyme_task_peak_memory_bytes", "How far a run raised the memory of its process", "name"
     ),
-    _gauge(
+    gauge(
         "cyme_task_kept_memory_bytes",
         "How much processes grew during runs; a steady rise is a leak in one of their tasks",
         "name",
     ),
-    _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),
-    _gauge("celery_worker_tasks_active", "Tasks that a worker is running", "hostname"),
-    _counter("cyme_task_events_total", "Task and worker events received", "broker"),
-    _counter("cyme_task_events_shed_total", "Events dropped because there were too many", "broker"),
-    _counter("cyme_task_events_unreadable_total", "Messages that were not valid events", "broker"),
-    _counter(
+    gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),
+    gauge("celery_worker_tasks_active", "Tasks that a worker is running", "hostname"),
+    counter("cyme_task_events_total", "Task and worker events received", "broker"),
+    counter("cyme_task_events_shed_total", "Events dropped because there were too many", "broker"),
+    counter("cyme_task_events_unreadable_total", "Messages that were not valid events", "broker"),
+    counter(
         "cyme_task_event_interruptions_total",
         "Times that the connection to the broker was lost",
         "broker",
