@@ -81,7 +81,7 @@ class HistoryQueries:
         Raises:
             Unavailable: A file did not answer in time. A workflow must not look whole then.
         """
-        parts = self._read_whole(search.tied, ties, cursor, limit, timeout_s=timeout_s)
+        parts = self._read_whole(workflows.tied, ties, cursor, limit, timeout_s=timeout_s)
         return nsmallest(limit, chain(*parts), itemgetter(0))
 
     def leads(self, wanted: TaskFilter, *, only_open: bool, timeout_s: float) -> Leads:

@@ -44,7 +44,6 @@ from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask
 from cyme.values import replace
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
@@ -173,38 +172,6 @@ def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float
     with reading(path, timeout_s) as db:
         positions = _Search(db, wanted, count).positions()
     return moment_at(positions[-1]) if len(positions) >= count else 0.0
-
-
-def tied(
-    path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
-) -> list[tuple[int, WorkflowTask]]:
-    """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
-    selects, ids = selects_of(ties)
-    # The + keeps SQLite from scanning all positions after the cursor.
-    positions = " UNION ".join(f"{select} AND +position > {cursor:d}" for select in selects)
-    with reading(path, timeout_s) as db:
-        rows = db.execute(
-            f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
-            f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
-            ids,
-        )
-        return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
-
-
-def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
-    """Return queries that together select the positions of some ties, and all their values."""
-    ids_by_column = {
-        "uuid": ties.uuids,
-        "root": ties.roots,
-        "in_group": ties.groups,
-        "outer_group": ties.groups,
-    }
-    selects = []
-    values: list[bytes | str] = []
-    for column, ids in ids_by_column.items():
-        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({schema.LISTED_IDS})")
-        values.extend(schema.listed_ids(ids))
-    return selects, values
 
 
 def counts(

@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import Final
 
 from cyme.models.tasks import TaskState
+from cyme.monitoring.history import schema
 from cyme.monitoring.history.columns import id_text, packed_id
 from cyme.monitoring.history.schema import IS_TIED
-from cyme.monitoring.history.search import conditions_of, reading, selects_of
+from cyme.monitoring.history.search import conditions_of, reading
 from cyme.monitoring.listing.filters import TaskFilter, bounds_of
 from cyme.monitoring.positions import moment_at
-from cyme.monitoring.workflows import Lead, Leads, Tally, Ties
+from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask
 
 WINDOW_ROWS: Final = 5_000
 
@@ -93,6 +94,38 @@ def _awaits_step(db: sqlite3.Connection, plan: str) -> bool:
         return False
     query = "SELECT 1 FROM tasks WHERE uuid = ?"
     return bool(named) and db.execute(query, (packed_id(named[-1]),)).fetchone() is None
+
+
+def tied(
+    path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
+) -> list[tuple[int, WorkflowTask]]:
+    """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
+    selects, ids = selects_of(ties)
+    # The + keeps SQLite from scanning all positions after the cursor.
+    positions = " UNION ".join(f"{select} AND +position > {cursor:d}" for select in selects)
+    with reading(path, timeout_s) as db:
+        rows = db.execute(
+            f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
+            f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
+            ids,
+        )
+        return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
+
+
+def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
+    """Return queries that together select the positions of some ties, and all their values."""
+    ids_by_column = {
+        "uuid": ties.uuids,
+        "root": ties.roots,
+        "in_group": ties.groups,
+        "outer_group": ties.groups,
+    }
+    selects = []
+    values: list[bytes | str] = []
+    for column, ids in ids_by_column.items():
+        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({schema.LISTED_IDS})")
+        values.extend(schema.listed_ids(ids))
+    return selects, values
 
 
 def tally(path: Path, ties: Ties, left_out: Sequence[str], timeout_s: float) -> list[Tally]:
