@@ -27,6 +27,9 @@ QUEUE_CHARS_MAX = 256
 NODE_CHARS_MAX = 512
 URL_CHARS_MAX = 500
 TRACEBACK_CHARS_MAX = 4_000
+
+#: The locations of this many tracebacks are remembered.
+_TRACEBACKS_KEPT = 2_048
 PLAN_CHARS_MAX = 8_000
 
 #: An event whose timestamp is more than this many seconds from now gets the current time instead.
@@ -333,9 +336,19 @@ def location_in(traceback: str, task: str = "") -> str:
     return call_in(traceback, task)[0]
 
 
-@lru_cache(maxsize=256)
 def call_in(traceback: str, task: str = "") -> tuple[str, str]:
     """Return the location of a traceback, and the first line of the statement there."""
+    return _call_in(traceback, task if _needs_name(traceback) else "")
+
+
+@lru_cache(maxsize=_TRACEBACKS_KEPT)
+def _needs_name(traceback: str) -> bool:
+    """Return whether the application may be installed, so that its calls look like a library's."""
+    return all(_passes_on(it) for it in _CALL.finditer(traceback) if not _LIBRARY.search(it[1]))
+
+
+@lru_cache(maxsize=_TRACEBACKS_KEPT)
+def _call_in(traceback: str, task: str) -> tuple[str, str]:
     for call in (_own_calls(traceback, task) or list(_CALL.finditer(traceback)))[-1:]:
         path, line, function, statement = call.groups("")
         return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX], statement
