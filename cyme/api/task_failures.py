@@ -15,6 +15,7 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.features.mutes.rules import mark_of
 from cyme.features.tasks.use_cases import SELECTED_MAX
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
 from cyme.monitoring.accounts.record import Account
@@ -84,7 +85,9 @@ class TaskFailuresResource(Resource):
         groups = grouped(self._service.task_reports.still_open(failed))
         hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]
-        records = self._service.account_reports.totals({app for each in shown for app in each.apps})
+        apps = {app for each in shown for app in each.apps}
+        released = filter(self._service.parts.records.releases_of, apps)
+        records = self._service.account_reports.totals(released)
         until = task_filter.until or self._service.events.now()
         since = task_filter.since or min((each.first_at for each in groups), default=until)
         replies = [
@@ -96,7 +99,7 @@ class TaskFailuresResource(Resource):
                 **self._handling(each, is_cured=task_filter.states == (CURED,)),
                 **hidden,
             )
-            for each in shown
+            for each in cooperatively(shown)
         ]
         is_complete = len(groups) <= GROUPS_MAX and len(failed) < task_filter.limit
         fields = {"groups": replies, "is_complete": is_complete, "since": since, "until": until}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import lru_cache
 from hashlib import blake2b
 from typing import Final
 
@@ -22,6 +23,7 @@ NAMED_MAX: Final = 10
 TREND_STEPS: Final = 24
 
 _ID_BYTES: Final = 5
+_IDS_KEPT: Final = 2_048
 
 
 class FailureGroup(Struct, frozen=True, kw_only=True):
@@ -52,7 +54,12 @@ class FailureGroup(Struct, frozen=True, kw_only=True):
 
 def failure_id(task: TaskSighting) -> str:
     """Return the id of the group that a failed task belongs to."""
-    key = f"{exception_class(task.exception or '')}\n{task.place or task.name}"
+    return _id_of(task.exception or "", task.place or task.name)
+
+
+@lru_cache(maxsize=_IDS_KEPT)
+def _id_of(exception: str, place: str) -> str:
+    key = f"{exception_class(exception)}\n{place}"
     return blake2b(key.encode("utf-8", "replace"), digest_size=_ID_BYTES).hexdigest()
 
 

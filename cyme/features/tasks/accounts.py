@@ -9,6 +9,7 @@ from math import inf
 from typing import Final
 
 from cyme.controller.use_cases import Context, UseCases
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId
 from cyme.monitoring.accounts.record import Account, Accounts
@@ -114,7 +115,7 @@ def _excerpts(records: list[Account], since: float) -> Iterator[Account]:
     """Yield what fits into an answer, beginning with the names that had an error last."""
     records.sort(key=lambda it: -max((kind.last_at for kind in it.kinds.values()), default=0.0))
     size = 0
-    for record in records:
+    for record in cooperatively(records):
         excerpt = record.excerpt(since if size < ANSWER_BYTES_MAX / 2 else inf)
         size += len(encoded([excerpt]))
         if size > ANSWER_BYTES_MAX:

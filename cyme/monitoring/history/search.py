@@ -222,11 +222,15 @@ def _escaped(text: str) -> str:
 def _texts_fit(wanted: TaskFilter) -> str:
     """Return the condition for the rows whose texts match a search of arguments."""
     text = wanted.text or ""
-    if not is_simple_text(text) or key_and_value(text):
-        return f"(({_MAY_FIT}) AND {_IS_IN_TEXTS})"
-    surely = _HAS.format(words.WHOLE_TEXT, "sure")
-    has = _HAS.format(words.WHOLE_TEXT, "glob")
-    return f"(({_MAY_FIT}) AND {has} AND ({surely} OR {_IS_IN_TEXTS}))"
+    fits = _IS_IN_TEXTS
+    if is_simple_text(text) and not key_and_value(text):
+        surely = _HAS.format(words.WHOLE_TEXT, "sure")
+        has = _HAS.format(words.WHOLE_TEXT, "glob")
+        fits = f"{has} AND ({surely} OR {fits})"
+    # Only for numbers and addresses does it matter what stands beside them.
+    if not (text[:1].isdecimal() or text[-1:].isdecimal() or "@" in text):
+        fits = f"args {_LIKE} OR kwargs {_LIKE} OR result {_LIKE} OR {fits}"
+    return f"(({_MAY_FIT}) AND ({fits}))"
 
 
 def _values_of(wanted: TaskFilter) -> dict[str, object]:
@@ -413,18 +417,35 @@ class _Search:
             until = low
 
     def count(self) -> TaskCount:
-        if self._wanted.text:
+        if self._wanted.text and not self._are_labels_rarer():
             positions, is_whole = self.with_texts(self.positions())
             left_out = {each for (each,) in self._db.execute("SELECT id FROM left_out")}
             is_exact = is_whole and len(positions) < self._limit
             return TaskCount(len(set(positions) - left_out), is_exact)
-        where = f"{self._chosen} AND position >= :first AND position < :until"
-        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
-        # The index of labels reaches the tasks of a rare state without reading the others.
-        source = _FROM_LABELS if self._wanted.states and not self._is_related else _FROM
-        query = f"SELECT 1 {source} WHERE {where} AND position NOT IN left_out LIMIT :limit"
-        (matches,) = self._db.execute(f"SELECT count(*) FROM ({query})", values).fetchone()
+        fits, _ = self.conditions()
+        matches = self._counted(f"{fits} AND position NOT IN left_out")
         return TaskCount(matches, is_exact=matches < self._limit)
+
+    def _counted(self, fits: str) -> int:
+        # The index of labels reaches the tasks of a rare state without reading the others.
+        is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
+        source = _FROM_LABELS if is_by_labels else _FROM if self._chosen != "true" else "FROM tasks"
+        where = f"{fits} AND position >= :first AND position < :until"
+        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
+        return int(self._db.execute(query, values).fetchone()[0])
+
+    def _are_labels_rarer(self) -> bool:
+        """Return whether the labels select fewer tasks than the index of words does."""
+        if not (self._is_rare and self._wanted.in_arguments and words.has_fts5() and self._query):
+            return False
+        left = self._counted(self._has_labels)
+        if left >= self._limit:
+            return False
+        for table in (part.table for part in words.parts(self._db)):
+            query = f"SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {table} MATCH ? LIMIT ?)"
+            left -= self._db.execute(query, (self._query, left)).fetchone()[0]
+        return left == 0
 
     def _by_indexes(self, until: int, limit: int) -> list[int]:
         """Return the newest tasks before a position that match by their labels or their ids."""
