@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from msgspec import Struct
 
 from cyme.text.arguments import Unmasked
 
 
-class OpenTask(NamedTuple):
-    """A task that waits or runs. There may be very many, so it is a tuple."""
+class OpenTask(Struct, frozen=True, gc=False):
+    """A task that waits or runs. There may be very many, so the garbage collector skips them."""
 
     uuid: str
     name: str

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import base64
 import time
+from binascii import a2b_base64
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from itertools import compress
 from typing import Any
 
@@ -95,12 +94,19 @@ class RedisReader:
 
 def _enveloped(envelope: object, queue: str) -> OpenTask | None:
     """Return the task in a message as kombu writes it to Redis."""
-    match envelope:
-        case {"properties": dict(properties), "body": str(text)} if isinstance(envelope, dict):
-            body: str | bytes = text
-            if properties.get("body_encoding") == "base64":
-                with suppress(ValueError):
-                    body = base64.b64decode(text)
-            headers = envelope.get("headers")
-            return task_in(headers if isinstance(headers, dict) else {}, properties, body, queue)
-    return None
+    if not isinstance(envelope, dict):
+        return None
+    properties = envelope.get("properties")
+    body = envelope.get("body")
+    if not (isinstance(properties, dict) and isinstance(body, str)):
+        return None
+    headers = envelope.get("headers")
+    decoded = _decoded(body) if properties.get("body_encoding") == "base64" else body
+    return task_in(headers if isinstance(headers, dict) else {}, properties, decoded, queue)
+
+
+def _decoded(body: str) -> str | bytes:
+    try:
+        return a2b_base64(body)
+    except ValueError:
+        return body

@@ -348,7 +348,7 @@ class CancelRun(UseCases):
         """Return a match if a task may be where its events show it; None if it seems gone."""
         task = OpenTask(seen.uuid, seen.name, seen.queue or "", runs=False)
         if seen.state == TaskState.STARTED:
-            return Match(task._replace(runs=True), seen.worker)
+            return Match(replace(task, runs=True), seen.worker)
         if search.was_cancelled(seen.uuid, [seen.app or ""]):
             return None
         if self._is_reserved(seen):

@@ -72,7 +72,7 @@ class CancelRequest(Struct, frozen=True, kw_only=True):
         return task_filter.states is None or not _IN_QUEUES.isdisjoint(task_filter.states)
 
 
-class Match(NamedTuple):
+class Match(Struct, frozen=True, gc=False):
     """A matching task and the node of its worker. ``node`` is empty for a task in a queue."""
 
     task: OpenTask
@@ -148,7 +148,7 @@ class CancelSearch:
             if held.uuid in self.matches and self._is_of_other_app(held, node):
                 continue  # two apps use the same id
             before = self.matches.pop(held.uuid, None)
-            task = held if before is None else before.task._replace(runs=held.runs)
+            task = held if before is None else replace(before.task, runs=held.runs)
             self.undated.discard(task.uuid)
             self.ambiguous.discard(task.uuid)
             self._add(task, node, TaskState.STARTED if task.runs else TaskState.RECEIVED)

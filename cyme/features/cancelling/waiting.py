@@ -135,7 +135,7 @@ class WaitingTasks:
             waiting = passes.enter_context(browsing)
             # A filter names the queue that a task was sent to, and not its line.
             in_lines = (each for each in waiting if each.queue in queue_of)
-            search.add_waiting(each._replace(queue=queue_of[each.queue]) for each in in_lines)
+            search.add_waiting(replace(each, queue=queue_of[each.queue]) for each in in_lines)
             for line in queue_of.keys() & waiting.unread.keys():  # not Celery's delay queues
                 unread[queue_of[line]] += waiting.unread[line]
         return unread
