@@ -5,7 +5,7 @@ Such a task has an id of its own, and no step of a workflow follows it.
 
 from __future__ import annotations
 
-from collections.abc import MutableMapping
+from collections.abc import Callable, Mapping, MutableMapping, Set
 from typing import Final, cast
 
 import gevent
@@ -24,6 +24,8 @@ from cyme.text.corrections import Correction
 #: The timeout for one task, in seconds. The first one may have to load the application.
 SEND_TIMEOUT_S: Final = 60.0
 
+QueuesOf = Callable[[str | None], Mapping[str, Set[str]]]
+
 
 class RecordedCalls(UseCases):
     def __init__(self, context: Context, sending: TaskSending, workers: Workers) -> None:
@@ -31,13 +33,25 @@ class RecordedCalls(UseCases):
         self._sending = sending
         self._workers = workers
 
-    def as_recorded(self, task: TaskSighting) -> Call:
-        """Return the call of a task, as far as it is known. Raises like ``rules.call_of``."""
-        return rules.call_of(task, task.queue or self._only_queue_of(task))
+    def as_recorded(self, task: TaskSighting, queues_of: QueuesOf | None = None) -> Call:
+        """Return the call of a task, as far as it is known. Raises like ``rules.call_of``.
 
-    def whole(self, task: TaskSighting, correction: Correction | None) -> Call:
+        A plain worker does not report the queue of a task, but it may have only one.
+
+        Args:
+            queues_of: Replaces the method of that name, which takes too long for each of many.
+        """
+        queue = task.queue
+        if not queue:
+            queues = (queues_of or self.queues_of)(task.app).get(task.worker, set())
+            queue = next(iter(queues)) if len(queues) == 1 else None
+        return rules.call_of(task, queue)
+
+    def whole(
+        self, task: TaskSighting, correction: Correction | None, queues_of: QueuesOf
+    ) -> Call:
         """Return the call to send for a task. Raises the error that says why there is none."""
-        call = self.as_recorded(task)
+        call = self.as_recorded(task, queues_of)
         has_route = self._find_application(None, self._find.app(call.app)) is not None
         return rules.call_to_send(task, call, correction, has_route=has_route)
 
@@ -56,11 +70,12 @@ class RecordedCalls(UseCases):
             timeout_s=SEND_TIMEOUT_S,
         )
 
-    def _only_queue_of(self, task: TaskSighting) -> str | None:
-        """A plain worker does not report the queue of a task, but it may have only one."""
-        own = (each for each in self._workers.surveyed(task.app) if each.node == task.worker)
-        queues = {queue for worker in own for queue in worker.lasting_queues}
-        return queues.pop() if len(queues) == 1 else None
+    def queues_of(self, app: str | None) -> Mapping[str, Set[str]]:
+        """Return the lasting queues of an app's watched workers, by node name."""
+        queues: dict[str, set[str]] = {}
+        for worker in self._workers.surveyed(app):
+            queues.setdefault(worker.node, set()).update(worker.lasting_queues)
+        return queues
 
 
 class RecordedTasks:

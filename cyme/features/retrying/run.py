@@ -12,6 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
 from itertools import islice
 from typing import Final, NamedTuple
 from uuid import uuid4
@@ -109,6 +110,7 @@ class RetryRun:
         self.unreported = unreported
         self._sender = RerunSender(parts.reruns, parts.clock, rate)
         self._anew = RecordedTasks(parts.recorded, caller, self._sender.sent_as)
+        self._queues_of = cache(parts.recorded.queues_of)
         self.selected: set[str] = set()
         self._sightings: Mapping[str, TaskSighting] = {}
         self._is_over = False
@@ -384,6 +386,8 @@ class RetryRun:
             known = self._parts.reruns.look_up(uuids, self._sightings)
             if self.rate and self.options.anew and not known.is_whole:
                 raise Unavailable(_CANNOT_TELL)
+            if self.rate:  # it may take hours, and workers may change their queues
+                self._queues_of.cache_clear()
             for uuid in uuids:
                 if self._is_open(uuid, *known.rerun_of(uuid)) and uuid in known.tasks:
                     self._deal_with_record(known.tasks[uuid], known)
@@ -395,7 +399,7 @@ class RetryRun:
             self.succeeded.add(task.uuid)
             return
         try:
-            call = self._parts.recorded.whole(task, self.options.correction)
+            call = self._parts.recorded.whole(task, self.options.correction, self._queues_of)
         except CymeError as exc:
             self.unsendable = task.uuid, exc
             self.unsendables += 1
