@@ -15,13 +15,20 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import cached_property, partial
-from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
+from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Kind
-from cyme.monitoring.history import schema, words
-from cyme.monitoring.history.columns import COLUMNS, DETAILS, packed_id, selected, sighting
+from cyme.monitoring.history import hints, schema, words
+from cyme.monitoring.history.columns import (
+    BRIEF_COLUMNS,
+    COLUMNS,
+    DETAILS,
+    packed_id,
+    selected,
+    sighting,
+)
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
     UUID_BEGINNING,
@@ -37,7 +44,7 @@ from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
 from cyme.monitoring.vitals import FIELDS, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask
+from cyme.values import replace
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
 #: because it is slower.
@@ -151,44 +158,20 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             _limit_time(db, began + timeout_s * _TEXTS_PART)
             positions, is_in_time = finder.with_texts(positions)
             _limit_time(db, began + timeout_s)
+        columns = BRIEF_COLUMNS if wanted.is_brief else COLUMNS
         rows = db.execute(
-            f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
+            f"SELECT {columns} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
             (json.dumps(positions),),
         )
         return Matches([sighting(row) for row in rows], is_late=not is_in_time)
 
 
-def tied(
-    path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
-) -> list[tuple[int, WorkflowTask]]:
-    """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
-    selects, ids = selects_of(ties)
-    # The + keeps SQLite from scanning all positions after the cursor.
-    positions = " UNION ".join(f"{select} AND +position > {cursor:d}" for select in selects)
+def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
+    """Return the time from which on ``count`` tasks match; 0 if fewer do. Raises like a search."""
     with reading(path, timeout_s) as db:
-        rows = db.execute(
-            f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
-            f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
-            ids,
-        )
-        return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
-
-
-def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
-    """Return queries that together select the positions of some ties, and all their values."""
-    ids_by_column = {
-        "uuid": ties.uuids,
-        "root": ties.roots,
-        "in_group": ties.groups,
-        "outer_group": ties.groups,
-    }
-    selects = []
-    values: list[bytes | str] = []
-    for column, ids in ids_by_column.items():
-        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({schema.LISTED_IDS})")
-        values.extend(schema.listed_ids(ids))
-    return selects, values
+        positions = _Search(db, wanted, count).positions()
+    return moment_at(positions[-1]) if len(positions) >= count else 0.0
 
 
 def counts(
@@ -239,11 +222,15 @@ def _escaped(text: str) -> str:
 def _texts_fit(wanted: TaskFilter) -> str:
     """Return the condition for the rows whose texts match a search of arguments."""
     text = wanted.text or ""
-    if not is_simple_text(text) or key_and_value(text):
-        return f"(({_MAY_FIT}) AND {_IS_IN_TEXTS})"
-    surely = _HAS.format(words.WHOLE_TEXT, "sure")
-    has = _HAS.format(words.WHOLE_TEXT, "glob")
-    return f"(({_MAY_FIT}) AND {has} AND ({surely} OR {_IS_IN_TEXTS}))"
+    fits = _IS_IN_TEXTS
+    if is_simple_text(text) and not key_and_value(text):
+        surely = _HAS.format(words.WHOLE_TEXT, "sure")
+        has = _HAS.format(words.WHOLE_TEXT, "glob")
+        fits = f"{has} AND ({surely} OR {fits})"
+    # Only for numbers and addresses does it matter what stands beside them.
+    if not (text[:1].isdecimal() or text[-1:].isdecimal() or "@" in text):
+        fits = f"args {_LIKE} OR kwargs {_LIKE} OR result {_LIKE} OR {fits}"
+    return f"(({_MAY_FIT}) AND ({fits}))"
 
 
 def _values_of(wanted: TaskFilter) -> dict[str, object]:
@@ -304,12 +291,26 @@ class _Search:
                 continue
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
+        is_no_success = wanted.states and TaskState.SUCCESS not in wanted.states
+        if is_no_success:
+            has_labels.append(schema.IS_NO_SUCCESS)  # SQLite uses that index only with these words
         if wanted.hidden:
             self._values["hidden"] = json.dumps(wanted.hidden)
             has_labels.append("name NOT IN (SELECT value FROM json_each(:hidden))")
-        self._has_labels = " AND ".join(has_labels) or "true"
         if wanted.has_gap:
             related.append(words.WITH_GAP)
+        #: Whether the index of labels reaches the tasks without reading many others.
+        self._is_rare = not related and bool(is_no_success or wanted.names or wanted.workers)
+        if wanted.hint and wanted.hint.texts:
+            has_texts, values = hints.may_have_texts(wanted.hint.texts)
+            self._values |= values
+            (has_labels if self._is_rare else related).append(has_texts)
+        elif wanted.hint and not wanted.text:
+            first, until = bounds_of(replace(wanted, cursor=None))  # the same for all pages
+            within = [*related, *has_labels, f"position >= {first:d}", f"position < {until:d}"]
+            rows = f"{_FROM_LABELS if self._is_rare else _FROM} WHERE {' AND '.join(within)}"
+            related.append(hints.is_among_first(db, wanted.hint, rows))
+        self._has_labels = " AND ".join(has_labels) or "true"
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
@@ -416,64 +417,61 @@ class _Search:
             until = low
 
     def count(self) -> TaskCount:
-        if self._wanted.text:
+        if self._wanted.text and not self._are_labels_rarer():
             positions, is_whole = self.with_texts(self.positions())
             left_out = {each for (each,) in self._db.execute("SELECT id FROM left_out")}
             is_exact = is_whole and len(positions) < self._limit
             return TaskCount(len(set(positions) - left_out), is_exact)
-        where = f"{self._chosen} AND position >= :first AND position < :until"
-        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
-        # The index of labels reaches the tasks of a rare state without reading the others.
-        source = _FROM_LABELS if self._wanted.states and not self._is_related else _FROM
-        query = f"SELECT 1 {source} WHERE {where} AND position NOT IN left_out LIMIT :limit"
-        (matches,) = self._db.execute(f"SELECT count(*) FROM ({query})", values).fetchone()
+        fits, _ = self.conditions()
+        matches = self._counted(f"{fits} AND position NOT IN left_out")
         return TaskCount(matches, is_exact=matches < self._limit)
 
+    def _counted(self, fits: str) -> int:
+        # The index of labels reaches the tasks of a rare state without reading the others.
+        is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
+        source = _FROM_LABELS if is_by_labels else _FROM if self._chosen != "true" else "FROM tasks"
+        where = f"{fits} AND position >= :first AND position < :until"
+        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
+        return int(self._db.execute(query, values).fetchone()[0])
+
+    def _are_labels_rarer(self) -> bool:
+        """Return whether the labels select fewer tasks than the index of words does."""
+        if not (self._is_rare and self._wanted.in_arguments and words.has_fts5() and self._query):
+            return False
+        left = self._counted(self._has_labels)
+        if left >= self._limit:
+            return False
+        for table in (part.table for part in words.parts(self._db)):
+            query = f"SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {table} MATCH ? LIMIT ?)"
+            left -= self._db.execute(query, (self._query, left)).fetchone()[0]
+        return left == 0
+
     def _by_indexes(self, until: int, limit: int) -> list[int]:
-        """Return the newest matching tasks before a position, merged from several indexes."""
-        newest: list[int] = []  # a heap, so that the oldest is evicted first
-        seen: set[int] = set()
-        for latest, column, value in sorted(self._sources(until), reverse=True):
-            first = newest[0] + 1 if len(newest) >= limit else self._from
-            if latest < first:
-                break  # the remaining sources have only older tasks
-            fits = "true" if column == "labels" else self._has_labels
-            self._values["value"] = value
-            for position in self._newest(f"tasks.{column} = :value AND {fits}", first, until):
-                if position in seen:
-                    continue
-                seen.add(position)
-                if len(newest) < limit:
-                    heappush(newest, position)
-                elif position > newest[0]:
-                    heapreplace(newest, position)
-        return sorted(newest, reverse=True)
-
-    def _sources(self, until: int) -> Iterator[tuple[int, str, int]]:
-        """Yield ``(latest, column, value)`` for each indexed value that matching tasks have.
-
-        ``latest`` is the position of the latest such task before ``until``.
-        """
+        """Return the newest tasks before a position that match by their labels or their ids."""
+        bounds: dict[str, object] = {"first": self._from, "until": until}
         fits = self._labels_fit if self._wanted.text else "true"
+        # SQLite leaves the tasks of a set of labels at the first one that is too old for the limit.
+        positions = self._positions_of(
+            f"SELECT position {_FROM_LABELS} WHERE {self._has_labels} AND {fits}"
+            " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
+            bounds,
+        )
         if self._wanted.text:
             # The + keeps SQLite from scanning the positions instead of the ids.
-            yield from self._db.execute(
-                f"SELECT position, 'position', position {_FROM} WHERE {_ID_FITS}"
-                f" AND {self._has_labels} AND +position < :until"
+            positions += self._positions_of(
+                f"SELECT position {_FROM} WHERE {_ID_FITS} AND {self._has_labels}"
+                " AND +position >= :first AND +position < :until"
                 " ORDER BY +position DESC LIMIT :limit",
-                {**self._values, "until": until, "limit": self._limit},
+                bounds,
             )
-        yield from self._db.execute(
-            "SELECT latest, 'labels', id FROM (SELECT id, (SELECT position FROM tasks WHERE"
-            " tasks.labels = labels.id AND position < :until ORDER BY position DESC LIMIT 1)"
-            f" AS latest FROM labels WHERE {self._has_labels} AND {fits}) WHERE latest >= :first",
-            {**self._values, "first": self._from, "until": until},
-        )
+        return sorted(set(positions), reverse=True)[:limit]
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
+        source = "FROM tasks" if where == "true" else _FROM
         return self._positions_of(
-            f"SELECT position {_FROM} WHERE {where} AND position >= :first AND position < :until"
+            f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",
             {"first": first, "until": until},
         )
