@@ -38,6 +38,7 @@ from cyme.features.releases.trial_lengths import (
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
+from cyme.greenlets.threads import in_thread
 from cyme.hosting.deploys.facts import ReleaseFacts
 from cyme.hosting.deploys.rejected_code import RejectedCode
 from cyme.models import releases
@@ -226,7 +227,7 @@ class TrialTasks(UseCases):
             return Comparison(errors=errors.UNKNOWN)
         now = self._clock.wall()
         sides = self._sides(release, fleet)
-        verdict = errors.judged(accounts, sides, now)
+        verdict = in_thread(lambda: errors.judged(accounts, sides, now))  # they are copies
         work = TrialWork(
             tasks=[sides_of(each, sides) for each in accounts],
             now=now,
