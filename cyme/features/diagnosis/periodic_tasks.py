@@ -7,7 +7,9 @@ where the application's ``beat_schedule`` leaves room for a task.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence, Set
+from itertools import groupby
+from operator import itemgetter
 from typing import Final
 
 from msgspec import Struct
@@ -17,9 +19,12 @@ from cyme.features.diagnosis.rules.timed import TASKS_MIN, even_gap_s
 from cyme.features.schedules.rules.timetable import is_run_id
 from cyme.features.tasks.charts import TaskCharts
 from cyme.features.tasks.use_cases import TaskReports
+from cyme.greenlets.cooperation import giving_way
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.listing.merging import PAGE_MAX
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import TaskSighting
+from cyme.values import replace
 
 #: The names of so many hours are looked at, and at most so many of them, the rarest first.
 HOURS: Final = 24
@@ -30,6 +35,9 @@ TASKS_MAX: Final = 30
 
 #: A task is late after this many of its intervals without an event.
 LATE_PERIODS: Final = 2
+
+_Name = tuple[str, str]  # of an app, and of its task
+_Tasks = list[TaskSighting]
 
 
 class PeriodicTask(Struct, frozen=True, kw_only=True):
@@ -63,9 +71,7 @@ class PeriodicTasks(UseCases):
         names = ((each.app, each.name) for each in figures if each.name)
         seen = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
         found = []
-        for app, name in sorted({*declared, *seen}):
-            wanted = TaskFilter(apps=(app,), names=(name,), limit=TASKS_MAX)
-            tasks = self._task_reports.recent(wanted, timeout_s=self._deadlines.left_s(deadline))
+        for (app, name), tasks in self._latest({*declared, *seen}, deadline):
             if every_s := declared.get((app, name)) or period_of(tasks):
                 last = next(iter(tasks), None)
                 silent_s = self._clock.wall() - last.at if last else 0.0
@@ -80,6 +86,28 @@ class PeriodicTasks(UseCases):
                     )
                 )
         return found
+
+    def _latest(self, names: Set[_Name], deadline: float) -> Iterator[tuple[_Name, _Tasks]]:
+        """Yield the latest tasks of some names, by app and name."""
+        for app, own in groupby(sorted(names), key=itemgetter(0)):
+            tasks = self._latest_of_app(app, [name for _, name in own], deadline)
+            yield from (((app, name), each) for name, each in giving_way(tasks.items()))
+
+    def _latest_of_app(self, app: str, names: Sequence[str], deadline: float) -> dict[str, _Tasks]:
+        """Read the names together, because a search costs as much as a hundred of its rows."""
+        latest: dict[str, _Tasks] = {name: [] for name in names}
+        wanted = TaskFilter(apps=(app,), is_brief=True)
+        while lacking := tuple(name for name in names if len(latest[name]) < TASKS_MAX):
+            wanted = replace(wanted, names=lacking, limit=min(PAGE_MAX, TASKS_MAX * len(lacking)))
+            page = self._task_reports.page(wanted, timeout_s=self._deadlines.left_s(deadline))
+            for task in page.tasks:
+                for name in {task.name, task.shadow} & latest.keys():
+                    if len(latest[name]) < TASKS_MAX:
+                        latest[name].append(task)
+            if page.cursor is None:
+                break
+            wanted = replace(wanted, cursor=page.cursor)
+        return latest
 
     def _may_be_periodic(self, app: str, name: str) -> bool:
         record = self._records.app(app)
