@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from cyme.monitoring.accounts.comparison import Severity, compare
+from cyme.monitoring.accounts.comparison import Severity, compare, may_have_fault
 from cyme.monitoring.accounts.evidence import (
     DECISIVE,
     ERRORS_MIN,
@@ -262,6 +262,8 @@ def _goes_on(bins: Sequence[Bin], baseline: Count) -> bool:
 
 def since_release(record: Account, sides: Sides, now: float) -> ChangePoint | None:
     """Return an error that would have failed a deploy, had its trial lasted until now."""
+    if not may_have_fault(record, sides):
+        return None
     for severity, samples in compare([record], sides, now):
         is_defect = samples.kind.nature is Nature.DEFECT
         if severity is Severity.FAULT and (is_defect or _is_steady(samples)):

@@ -81,6 +81,25 @@ def compare(records: Sequence[Account], sides: Sides, now: float) -> list[Result
     return sorted(results, key=lambda each: -each.severity)
 
 
+def may_have_fault(record: Account, sides: Sides) -> bool:
+    """Return whether ``compare`` may find a fault of one task. This test is far quicker."""
+    new = sides.new(record)
+    succeeded = sum([each.succeeded for each in new])
+    hits: Counter[str] = Counter()
+    # An outage may excuse the periods with an error, so only the others surely lower its rate.
+    beside: Counter[str] = Counter()
+    for period in new:
+        for key, errors in period.errors.items():
+            hits[key] += max(errors.tasks, errors.failed, errors.seconds)
+            beside[key] += period.succeeded
+    return any(
+        not succeeded
+        or record.kinds[key].is_fault_of_code
+        or count >= max(ERRORS_MIN, RATE_MIN * (succeeded - beside[key]))
+        for key, count in hits.items()
+    )
+
+
 def _baseline_of(samples: Samples, sides: Sides) -> Count:
     baseline = samples.baseline
     if samples.precedent.rate > baseline.rate:

@@ -71,13 +71,17 @@ class Bin(NamedTuple):
 
 
 def total(counts: Iterable[Bin | Count]) -> Count:
-    every = list(counts)
-    return Count(sum(each.hits for each in every), sum(each.runs for each in every))
+    hits: float = 0
+    runs: float = 0
+    for each in counts:
+        hits += each.hits
+        runs += each.runs
+    return Count(hits, runs)
 
 
 def within(bins: Iterable[Bin], first_at: float, last_at: float) -> Count:
     """Return the count of the bins that overlap a span of time."""
-    return total(each for each in bins if each.last_at >= first_at and each.first_at <= last_at)
+    return total([each for each in bins if each.last_at >= first_at and each.first_at <= last_at])
 
 
 def bayes_factor(count: Count, baseline: Count) -> float:

@@ -6,8 +6,8 @@ keeps those seconds, so the errors stay excused when the outage is over.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from itertools import groupby, takewhile
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain, groupby, takewhile
 from math import inf
 from typing import Final
 
@@ -25,15 +25,16 @@ from cyme.monitoring.accounts.evidence import (
 #: Runs are at the same time if they end this close together. Workers send events in batches.
 SAME_TIME_S: Final = 2.0
 
+#: Few series need the other tasks, and an app may have a thousand.
+OtherTasks = Callable[[], Iterable[Sequence[Bin]]]
 
-def without_outages(
-    new: Sequence[Bin], old: Sequence[Bin], other_tasks: Sequence[Sequence[Bin]]
-) -> list[Bin]:
+
+def without_outages(new: Sequence[Bin], old: Sequence[Bin], other_tasks: OtherTasks) -> list[Bin]:
     """Return the new bins, without each series of errors that the earlier code has had too.
 
     Args:
         old: The same task on the earlier code.
-        other_tasks: The same error in other tasks on the earlier code.
+        other_tasks: Returns the same error in other tasks on the earlier code.
     """
     with_runs = [each for each in new if each.runs]
     kept: list[Bin] = []
@@ -52,7 +53,7 @@ def _is_outage(
     series: Sequence[Bin],
     new: Sequence[Bin],
     old: Sequence[Bin],
-    other_tasks: Sequence[Sequence[Bin]],
+    other_tasks: OtherTasks,
     clean_at: float,
 ) -> bool:
     """``clean_at`` is the last time before the series at which the release had no such error."""
@@ -65,7 +66,7 @@ def _is_outage(
     if within(old, began_at, until).runs:
         return False
     # The only worker has no earlier code beside it, and a rare task may have none.
-    return any(_was_failing(each, clean_at, until, rate) for each in (old, *other_tasks))
+    return any(_was_failing(each, clean_at, until, rate) for each in chain([old], other_tasks()))
 
 
 def _was_failing(old: Sequence[Bin], since: float, until: float, rate: float) -> bool:

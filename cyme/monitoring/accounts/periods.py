@@ -111,7 +111,9 @@ class Period(Struct, array_like=True, gc=False):
 
     @property
     def runs(self) -> int:
-        return self.succeeded + sum(each.tasks for each in self.errors.values())
+        if not self.errors:
+            return self.succeeded
+        return self.succeeded + sum([each.tasks for each in self.errors.values()])
 
     def of(self, kinds: Collection[str]) -> Errors:
         return errors_in((self,), kinds)
@@ -128,7 +130,7 @@ class Period(Struct, array_like=True, gc=False):
     def failed(self, kinds: Collection[str]) -> Bin:
         """Return how many of the tasks that ended in it have failed with some kinds."""
         errors = self.of(kinds)
-        ended = self.succeeded + sum(each.failed for each in self.errors.values())
+        ended = self.succeeded + sum([each.failed for each in self.errors.values()])
         seconds = min(errors.failed, max(1, errors.seconds))
         return Bin(self.first_at, self.last_at, errors.failed, ended, seconds)
 

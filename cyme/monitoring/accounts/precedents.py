@@ -32,12 +32,12 @@ from cyme.monitoring.accounts.evidence import (
     has_stopped,
     total,
 )
-from cyme.monitoring.accounts.periods import Period
+from cyme.monitoring.accounts.periods import Period, errors_in
 from cyme.monitoring.accounts.record import Account, Kind
 
 
-def count_of(keys: Collection[str], periods: Iterable[Period]) -> Count:
-    return total(each.raised(keys) for each in periods)
+def count_of(keys: Collection[str], periods: Sequence[Period]) -> Count:
+    return Count(errors_in(periods, keys).tasks, sum([each.runs for each in periods]))
 
 
 def kinds_in(periods: Iterable[Period]) -> set[str]:
@@ -46,8 +46,11 @@ def kinds_in(periods: Iterable[Period]) -> set[str]:
 
 def since_arrival(keys: Collection[str], baseline: Sequence[Period]) -> Sequence[Period]:
     """Leave out the releases before the one that brought an error. They would dilute its rate."""
-    first = min((each.release for each in baseline if each.of(keys).tasks), default=inf)
+    erring = (each for each in baseline if not each.errors.keys().isdisjoint(keys))
+    first = min((each.release for each in erring if each.of(keys).tasks), default=inf)
     before = [each for each in baseline if each.release < first]
+    if first == inf or not before:
+        return baseline
     since = [each for each in baseline if each.release >= first]
     has_arrived = has_risen(count_of(keys, since), count_of(keys, before), SUGGESTIVE)
     return since if has_arrived else baseline
@@ -104,12 +107,9 @@ def seems_to_replace(
     return not (has_risen(after, before, EVEN) or has_risen(before, after, SUGGESTIVE))
 
 
-def in_other_tasks(key: str, kind: Kind, others: Iterable[Sequence[Period]]) -> Count:
-    """Return the count of a kind in the other task that has raised it most often."""
-    if kind.is_fault_of_code or not kind.place:  # without a place, only the class is the same
-        return Count()
-    counts = [count_of((key,), old) for old in others if _is_everyday(key, old)]
-    return max(counts, key=lambda each: each.rate, default=Count())
+def everyday_count(key: str, old: Sequence[Period]) -> Count:
+    """Return the count of a kind in another task; none unless it is a precedent."""
+    return count_of((key,), old) if _is_everyday(key, old) else Count()
 
 
 def _are_related(one: Kind, other: Kind) -> bool:
@@ -119,7 +119,8 @@ def _are_related(one: Kind, other: Kind) -> bool:
 def _is_everyday(key: str, periods: Sequence[Period]) -> bool:
     """Return whether an error has come among successes, and has not stopped."""
     count = count_of((key,), periods)
-    onsets = total(each.onsets(key) for each in periods)
+    others = Count(0, sum([each.succeeded for each in periods if key not in each.errors]))
+    onsets = total([others, *(each.onsets(key) for each in periods if key in each.errors)])
     if not onsets.hits or ODDS_RATIO_MIN * onsets.rate < count.rate:
         return False
     latest_first = sorted(periods, key=lambda each: -each.last_at)

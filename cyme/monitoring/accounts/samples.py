@@ -12,7 +12,9 @@ Laws:
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -24,7 +26,7 @@ from cyme.monitoring.accounts.evidence import ERRORS_MIN, SUGGESTIVE, Bin, Count
 from cyme.monitoring.accounts.kinds import BURST_S, LOST, Nature
 from cyme.monitoring.accounts.outages import without_outages
 from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.precedents import count_of, kinds_in
+from cyme.monitoring.accounts.precedents import count_of, everyday_count, kinds_in
 from cyme.monitoring.accounts.record import Account, Kind
 from cyme.runtime.timers import timer_s
 from cyme.text.words import counted, listed
@@ -129,9 +131,9 @@ class Samples(Struct, frozen=True, kw_only=True):
 
 def samples_of(records: Sequence[Account], sides: Sides) -> Iterator[Samples]:
     """Yield the samples for each task and each kind of error that it has raised on a release."""
+    app = _App(records, sides)
     for record in (each for each in records if kinds_in(sides.new(each))):
-        others = [each for each in records if each is not record]
-        task = _Task(record, others, sides)
+        task = _Task(record, app, sides)
         for key in sorted(task.raised):
             # The end of a worker is judged once, and not for each of its tasks.
             if record.kinds[key].exception != LOST:
@@ -161,16 +163,80 @@ def _pool(alike: Sequence[Samples]) -> Samples:
     )
 
 
+class _Side:
+    """Some periods of a task. Most of them lack any one kind, so all kinds share their bins."""
+
+    def __init__(self, periods: Sequence[Period]) -> None:
+        self.periods = periods
+        self._clean: dict[_Measure, list[Bin]] = {}
+        self._positions: defaultdict[str, list[int]] = defaultdict(list)
+        for position, period in enumerate(periods):
+            for key in period.errors:
+                self._positions[key].append(position)
+
+    def bins(self, measure: _Measure, keys: Collection[str]) -> list[Bin]:
+        if measure not in self._clean:
+            self._clean[measure] = [measure(each, ()) for each in self.periods]
+        bins = self._clean[measure].copy()
+        for position in {at for key in keys for at in self._positions[key]}:
+            bins[position] = measure(self.periods[position], keys)
+        return bins
+
+
+class _App:
+    """What the earlier code of all tasks shows about an error. Each figure is computed once."""
+
+    def __init__(self, records: Sequence[Account], sides: Sides) -> None:
+        self._records = records
+        self._sides = sides
+        self._with_key: defaultdict[str, list[int]] = defaultdict(list)
+        self._with_exception: defaultdict[str, list[tuple[int, str]]] = defaultdict(list)
+        for number, record in enumerate(records):
+            for key, kind in record.kinds.items():
+                self._with_key[key].append(number)
+                self._with_exception[kind.exception].append((number, key))
+        self._precedents: dict[str, list[tuple[Account, Count]]] = {}
+        self._raised: dict[tuple[int, frozenset[str]], list[Bin]] = {}
+
+    def precedent(self, key: str, *, beside: Account) -> Count:
+        """Return the count of a kind in the other task that has raised it most often."""
+        kind = beside.kinds[key]
+        if kind.is_fault_of_code or not kind.place:  # without a place, only the class is the same
+            return Count()
+        if key not in self._precedents:
+            records = (self._records[number] for number in self._with_key[key])
+            counts = ((it, everyday_count(key, self._sides.baseline(it))) for it in records)
+            self._precedents[key] = sorted(counts, key=lambda each: -each[1].rate)
+        return next((count for it, count in self._precedents[key] if it is not beside), Count())
+
+    def raised(self, key: str, *, beside: Account) -> Iterator[list[Bin]]:
+        """Yield the runs on the earlier code of each other task that has raised the same error."""
+        same: defaultdict[int, set[str]] = defaultdict(set)
+        for number in self._with_key[key]:
+            same[number].add(key)
+        for number, its_key in self._with_exception[beside.kinds[key].exception]:
+            same[number].add(its_key)
+        for number, keys in same.items():
+            other = self._records[number]
+            if other is not beside:
+                place = number, frozenset(keys)
+                if place not in self._raised:
+                    self._raised[place] = [each.raised(keys) for each in self._sides.old(other)]
+                yield self._raised[place]
+
+
 class _Task:
     """The periods of one task on both sides. ``raised`` has the keys of the release's kinds."""
 
-    def __init__(self, record: Account, others: Sequence[Account], sides: Sides) -> None:
+    def __init__(self, record: Account, app: _App, sides: Sides) -> None:
         self._record = record
-        self._others = others
-        self._sides = sides
+        self._app = app
         self._new = _with_endings(sides.new(record))
         self._old = _with_endings(sides.old(record))
         self._baseline = sides.baseline(record)
+        self._new_side = _Side(self._new)
+        self._old_side = _Side(self._old)
+        self._baseline_side = _Side(self._baseline)
         self.raised = kinds_in(self._new)
         self._known = kinds_in(self._old)
         self._has_succeeded = any(each.succeeded for each in self._new)
@@ -179,18 +245,19 @@ class _Task:
         replaced = self._replaced_by(key)
         is_known = key in self._known or bool(replaced)
         earlier_keys = self._earlier_keys(key) | replaced
-        beside = [each.raised(earlier_keys) for each in self._old]
-        other_tasks = [self._in_other_task(each, key) for each in self._others]
-        baseline = precedents.since_arrival(earlier_keys, self._baseline)
+        beside = self._old_side.bins(Period.raised, earlier_keys)
+        other_tasks = partial(self._app.raised, key, beside=self._record)
+        usual = precedents.since_arrival(earlier_keys, self._baseline)
+        baseline = self._baseline_side if usual is self._baseline else _Side(usual)
         for measure, due_at in self._measures(key, is_known=is_known):
-            new = [measure(each, (key,)) for each in self._new]
+            new = self._new_side.bins(measure, (key,))
             unexplained = without_outages(new, beside, other_tasks)
             yield Samples(
                 names=(self._record.name,),
                 kind=self._record.kinds[key],
                 new=unexplained,
-                old=[measure(each, earlier_keys) for each in self._old],
-                baseline=total(measure(each, earlier_keys) for each in baseline),
+                old=self._old_side.bins(measure, earlier_keys),
+                baseline=total(baseline.bins(measure, earlier_keys)),
                 precedent=Count() if is_known else self._precedent(key),
                 is_new=not (is_known or self._is_as_in_other_task(key)),
                 seems_renamed=not is_known and self._seems_renamed(key),
@@ -223,26 +290,16 @@ class _Task:
             return Count()
         predecessors = precedents.predecessors(self._record, key, self._baseline, self._new)
         own = precedents.usual_count(predecessors, self._baseline) if predecessors else Count()
-        return max(own, self._precedent_elsewhere(key), key=lambda each: each.rate)
-
-    def _precedent_elsewhere(self, key: str) -> Count:
-        others = (self._sides.baseline(each) for each in self._others if key in each.kinds)
-        return precedents.in_other_tasks(key, self._record.kinds[key], others)
+        return max(own, self._app.precedent(key, beside=self._record), key=lambda each: each.rate)
 
     def _is_as_in_other_task(self, key: str) -> bool:
         """Return whether shared code has this rate, and the task's own past does not deny that."""
-        elsewhere = self._precedent_elsewhere(key)
+        elsewhere = self._app.precedent(key, beside=self._record)
         if not (elsewhere.hits and self._has_succeeded):
             return False
         count = count_of((key,), self._new)
         own_past = count_of((key,), self._baseline)
         return not any(has_risen(count, each, SUGGESTIVE) for each in (elsewhere, own_past))
-
-    def _in_other_task(self, other: Account, key: str) -> list[Bin]:
-        """Return the runs of another task on the earlier code, if it has raised the same error."""
-        exception = self._record.kinds[key].exception
-        same = {it for it, kind in other.kinds.items() if it == key or kind.exception == exception}
-        return [each.raised(same) for each in self._sides.old(other)] if same else []
 
     def _measures(self, key: str, *, is_known: bool) -> Iterator[tuple[_Measure, float]]:
         """Yield what is counted of a kind, and from when that can be a fault."""
@@ -250,7 +307,7 @@ class _Task:
             yield Period.raised, self._due_at(key)
             return
         yield Period.failed, -inf
-        errors = (each.of((key,)) for each in self._new)
+        errors = (each.errors[key] for each in self._new if key in each.errors)
         if any(each.tasks > each.failed for each in errors):
             yield Period.raised_at_first, inf  # more retries are at most a doubt
 

@@ -80,13 +80,13 @@ def test_one_later_error_shows_that_a_new_kind_outlasts_a_burst():
 )
 def test_another_task_excuses_errors_only_if_it_failed_just_before(own, other, is_excused):
     new = [runs(8, succeeded=5), runs(10, failed=3)]
-    kept = without_outages(new, own, [[runs(0, succeeded=100), *other]])
+    kept = without_outages(new, own, lambda: [[runs(0, succeeded=100), *other]])
     assert kept == (new[:1] if is_excused else new)
 
 
 def test_a_time_without_runs_does_not_end_an_outage():
     new = [runs(10, failed=3), runs(20), runs(30, failed=3)]
-    assert without_outages(new, [runs(10, failed=3)], []) == []
+    assert without_outages(new, [runs(10, failed=3)], list) == []
 
 
 def test_a_run_is_credited_with_a_bounded_number_of_names():
@@ -118,8 +118,8 @@ def test_an_error_of_a_task_without_a_past_has_replaced_none():
 
 def test_an_outage_of_another_task_is_no_precedent():
     account = healthy().old("V" * 20).pay
-    [(key, kind)] = account.kinds.items()
-    assert precedents.in_other_tasks(key, kind, [account.periods]) == Count()
+    [key] = account.kinds
+    assert precedents.everyday_count(key, account.periods) == Count()
 
 
 def test_the_runs_of_two_releases_in_one_second_are_both_adopted():

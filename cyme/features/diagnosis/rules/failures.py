@@ -7,6 +7,7 @@ when the errors have stopped, so many of them stay a finding for a while.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
@@ -36,6 +37,7 @@ from cyme.monitoring.accounts.evidence import (
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
 from cyme.monitoring.accounts.periods import failures_in
 from cyme.monitoring.accounts.record import Kind
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import FAILED
 from cyme.text.words import counted, duration, listed
 from cyme.values import replace
@@ -73,11 +75,16 @@ def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
         kinds = name.errors.kinds.values()
         sides = name.deployed
         recent = (each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S)
-        if sides and sides.release in recent:
+        if sides and sides.release in recent and _has_come_again(name, sides):
             for severity, samples in compare([name.errors], sides, facts.now):
                 is_open = samples.is_new and severity in {Severity.OPEN, Severity.PENDING}
                 if is_open and samples.baseline.runs and len(samples.with_errors) > 1:
                     yield unless_named(Note(samples.text(sides.title or sides.release)), name.name)
+
+
+def _has_come_again(name: NameFacts, sides: Sides) -> bool:
+    periods = Counter(key for each in sides.new(name.errors) for key in each.errors)
+    return any(count > 1 for count in periods.values())
 
 
 def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:

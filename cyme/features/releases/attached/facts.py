@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 
 from msgspec import Struct, field
@@ -41,6 +42,7 @@ from cyme.features.tasks.accounts import AccountReports
 from cyme.features.tasks.missing_periods import MissingPeriods
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
+from cyme.greenlets.threads import in_thread
 from cyme.models.records import Release
 from cyme.models.releases.groups import GroupRelease, group_title, on_trial_in
 from cyme.models.releases.outages import Outages, ages_s
@@ -201,9 +203,11 @@ class AttachedFacts(UseCases):
             expects_success=_has_past(accounts, runs),
             title=record.title,
         )
+        # The accounts are this trial's own copies, so a thread may read them.
+        verdict = in_thread(partial(judged_in_group, accounts, runs, sides, now))
         tasks = replace(
             self._confirmed(compare(work), running, new, memory),
-            errors=judged_in_group(accounts, runs, sides, now),
+            errors=verdict,
             has_baseline=bool(runs.names),
         )
         drops = self._missing_periods.recent_drops(app, since=trial.began_at)

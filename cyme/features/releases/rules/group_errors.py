@@ -78,9 +78,15 @@ def judged_in_group(
     own = {each.name for each in records if not each.queues.isdisjoint(runs.queues)}
     own.update(runs.names)
     new = {each.name: _new_side(each, runs) for each in records}
-    has_errors = any(each.errors for periods in new.values() for each in periods)
+    raised = [(it, key) for it in records for period in new[it.name] for key in period.errors]
+    keys = {key for _, key in raised}
+    exceptions = {record.kinds[key].exception for record, key in raised}
+
+    def is_precedent(record: Account) -> bool:
+        return any(key in keys or it.exception in exceptions for key, it in record.kinds.items())
+
     # The tasks of other groups matter only as precedents of an error.
-    needed = [each for each in records if has_errors or new[each.name] or each.name in own]
+    needed = [each for each in records if new[each.name] or each.name in own or is_precedent(each)]
     narrowed = [_narrowed(each, runs, new[each.name]) for each in needed]
     verdict = judged(narrowed, replace(sides, release=_NEW, rejected=()), now)
     return replace(verdict, unseen=tuple(name for name in verdict.unseen if name in own))
