@@ -80,6 +80,19 @@ def test_the_list_has_instances_beside_the_other_workers(both):
     assert both.running_workers.watched_apps() == ["billing", "shop"]
 
 
+def test_the_mask_of_a_worker_follows_its_app_and_the_records_at_once(watched):
+    telemetry = watched.service.telemetry
+    watched.admin.apps.put("billing", {"masked_keys": "iban"})
+    assert telemetry.locate("bills@pod").app == "shop"
+    telemetry.watched_apps.note(broker_key(BROKER), "bills@pod", "billing")
+    assert telemetry.locate("bills@pod").app == "billing"
+    assert telemetry.values.mask_of_worker("bills@pod").keys == ("iban",)
+    assert not telemetry.values.is_shown_for("bills@pod")
+    watched.admin.apps.put("billing", {"masked_keys": "card", "show_arguments": True})
+    assert telemetry.values.mask_of_worker("bills@pod").keys == ("card",)
+    assert telemetry.values.is_shown_for("bills@pod")
+
+
 def test_workers_announce_only_so_many_apps(watched, monkeypatch):
     monkeypatch.setattr(watched_apps, "ANNOUNCED_MAX", 1)
     apps = watched.service.telemetry.watched_apps

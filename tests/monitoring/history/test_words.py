@@ -6,10 +6,13 @@ from contextlib import closing
 
 import pytest
 from celery.utils.saferepr import saferepr
+from hypothesis import given
+from hypothesis import strategies as st
 
 from cyme.monitoring.history import search, words
 from cyme.monitoring.listing.filters import NOWHERE, TaskCount, TaskFilter, matcher
 from cyme.monitoring.positions import position_of
+from cyme.monitoring.values.matching import folded
 from cyme.values import replace
 from tests.monitoring.history.tasks import NOW, task, writer
 
@@ -232,3 +235,13 @@ def test_a_search_that_runs_out_of_time_keeps_its_finds(tmp_path, monkeypatch):
     monkeypatch.setattr(search, "_TEXTS_PART", 0.0)
     monkeypatch.setattr(search, "SCANNED_AT_ONCE", 10)
     assert 0 < len(found(history, "customer-3", 500)) < 200
+
+
+@given(
+    st.lists(st.text(st.sampled_from("aZ09_ .\n-\xd6\u03a3\u03c2\u0130\u212a\u3001\u5c71\u0663")))
+)
+def test_the_terms_of_texts_are_those_that_a_search_looks_for(texts):
+    terms, vocabulary = words.terms_of(texts)
+    expected = [set(words._TERM.findall(folded(each))) for each in texts]
+    assert [set(each.split()) for each in terms] == expected
+    assert vocabulary == {it for each in expected for it in each if not words._is_number(it)}
