@@ -29,6 +29,7 @@ from cyme.brokers.connection.connections import connect, leave
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
+from cyme.greenlets.cooperation import give_way
 from cyme.models.records import Broker
 from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF, READS_OWN_TYPES
@@ -283,6 +284,8 @@ class Mailbox:
         timeout_s = max(min(left_s, WAIT_STEP_S), LAST_POLL_S)
         if self._list is None:
             self.connection.drain_events(timeout=timeout_s)
+            if len(commands) > POLL_COMMANDS_MAX:  # a socket that is never empty does not wait
+                give_way()
             return
         # A single worker replies one by one, so a read of several replies would find nothing.
         expects_many = any(
