@@ -13,6 +13,7 @@ from msgspec import Struct, field
 
 from cyme.brokers.interfaces import QueueProbe, QueueStatus
 from cyme.errors import CymeError, DeadlineExceeded
+from cyme.greenlets.cooperation import give_way
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
@@ -72,6 +73,7 @@ class BrokerQueuePoller(PeriodicTask):
         reserved: Callable[[BrokerQueues], Mapping[str, int]],
     ) -> None:
         self.broker = broker
+        self._masked_url = broker.masked_url
         self.probe = probe
         self.clock = clock
         self.consumption = consumption
@@ -79,7 +81,7 @@ class BrokerQueuePoller(PeriodicTask):
         super().__init__(
             self._poll_if_due,
             period_s=lambda: max(0.1, self._due_s()),
-            what=f"looking at the queues of {self.broker.masked_url}",
+            what=f"looking at the queues of {self._masked_url}",
             is_due=True,
         )
         self._is_busy = False
@@ -142,7 +144,7 @@ class BrokerQueuePoller(PeriodicTask):
         return () if polled is None else polled.history.depths(self.clock.monotonic())
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
-        url = self.broker.masked_url
+        url = self._masked_url
         is_per_app = self.broker.kind.is_per_app
         return QueueVitals(app="", name=name, broker=url, error=why, is_relayed=is_per_app)
 
@@ -201,10 +203,11 @@ class BrokerQueuePoller(PeriodicTask):
             statuses = self._statuses(names, QUEUE_POLL_TIMEOUT_S)
         except CymeError as exc:
             error = exc.detail
-        self._note(
-            {name: statuses.get(name) or QueueStatus(error=error) for name in names},
-            self.reserved(self.queues) if statuses else None,
-        )
+        give_way()
+        reserved = self.reserved(self.queues) if statuses else None
+        give_way()
+        every = {name: statuses.get(name) or QueueStatus(error=error) for name in names}
+        self._note(every, reserved)
 
     def _statuses(self, names: list[str], timeout_s: float) -> Mapping[str, QueueStatus]:
         """Ask the broker. It has no queue for a broadcast, whose tasks go straight to workers."""

@@ -64,8 +64,9 @@ CALLS_IN_SERIES: Final = 2
 #: work, so a busy branch needs many times its processor time.
 SUBJECT_S: Final = 0.003
 
-#: The timeout for workers to answer, in seconds.
+#: The timeout for workers to answer, and what the reading of each answer adds, in seconds.
 INSPECT_S: Final = 1.2
+ANSWER_S: Final = 0.006
 
 #: The timeout for other branches to try a broker that this one cannot connect to, in seconds.
 WITNESS_S: Final = 0.7
@@ -153,6 +154,7 @@ class BrokerFactFinder(UseCases):
             self._limit_facts.with_trends, asked.apps, ledger, deadline - began
         )
         stopped = [name for name, state in states.items() if state not in ASKABLE]
+        give_way()
         queues = self._queue_facts.first_look(asked, stopped)
         inspection, failed = inspecting.get()
         if inspection.failure is not None:
@@ -268,8 +270,9 @@ class BrokerFactFinder(UseCases):
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
         if not nodes:
             nodes = {asked.broker: []}  # the inspection also reads the broker's own state
+        timeout_s = INSPECT_S + ANSWER_S * sum(map(len, nodes.values()))
         asking = {
-            broker: gevent.spawn(self._inspections.inspect, broker, names, timeout_s=INSPECT_S)
+            broker: gevent.spawn(self._inspections.inspect, broker, names, timeout_s=timeout_s)
             for broker, names in nodes.items()
         }
         parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}

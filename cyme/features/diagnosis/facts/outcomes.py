@@ -73,6 +73,7 @@ class OutcomeFactFinder(UseCases):
         now = self._clock.wall()
         locate = cache(self._telemetry.locate)
         received = _received_lately(asked, tasks)
+        give_way()
         loops = Counter(self_sent(tasks, now))  # by name, and by whether the task repeats itself
         give_way()
         runs = _runs_by_name(asked, outcomes, locate, now)

@@ -100,6 +100,7 @@ class WorkerFactFinder(UseCases):
         now = self._clock.wall()
         tasks = ledger.recents.newest(asked.task_filter(self._app_of), TASKS_MAX)
         tasks = ledger.clocks.tasks(tasks)
+        give_way()
         inspection = replace(inspection, workers=ledger.clocks.answers(inspection.workers))
         by_node = workers_seen(tasks, now)
         heard = {each.node for each in ledger.present_workers(now) if each.is_heard}
