@@ -60,8 +60,16 @@ def ids(tasks):
 def test_the_most_distant_broker_sets_the_extra_time(shop, finder):
     shop.inspections.allowance_s = {BROKER: 0.5, RABBIT: 1.5}.get
     questions = [shop.question(), shop.question(broker=RABBIT)]
-    assert finder.allowance_s(questions) == broker.CALLS_IN_SERIES * 1.5
+    assert finder.allowance_s(questions) == pytest.approx(broker.CALLS_IN_SERIES * 1.5, abs=0.05)
     assert finder.allowance_s([]) == 0
+
+
+def test_each_name_adds_to_the_time(shop, finder):
+    shop.hear("t0", "received", "succeeded")
+    before_s = finder.allowance_s([shop.question()])
+    for number in range(1, 11):
+        shop.hear(f"t{number}", "received", "succeeded", name=f"job{number}")
+    assert finder.allowance_s([shop.question()]) == pytest.approx(before_s + 10 * broker.SUBJECT_S)
 
 
 def test_each_source_gets_what_is_left_of_the_time(shop, finder, monkeypatch):

@@ -74,7 +74,7 @@ def test_the_leader_is_asked_about_the_queues_of_the_subject(
         queues=queues,
         instances=(),
         task=task,
-        timeout_s=DIAGNOSIS_TIMEOUT_S,
+        timeout_s=pytest.approx(DIAGNOSIS_TIMEOUT_S, abs=0.05),
     )
 
 

@@ -163,9 +163,37 @@ def test_tasks_that_a_schedule_of_cyme_has_taken_over_have_no_period():
     assert period_of([*run, *tasks(*reversed(EVEN))]) is None
 
 
+class Pages:
+    """Answers searches for the tasks of some names, which came at given moments."""
+
+    def __init__(self, moments):
+        every = (it for name, own in moments.items() for it in tasks(*own, name=name))
+        self.tasks = sorted(every, key=lambda each: -each.at)
+        self.searches = 0
+
+    def page(self, wanted, timeout_s):
+        self.searches += 1
+        rest = list(enumerate(self.tasks))[wanted.cursor or 0 :]
+        matches = [(at, each) for at, each in rest if each.name in wanted.names]
+        page = matches[: wanted.limit]
+        cursor = page[-1][0] + 1 if matches[wanted.limit :] else None
+        return SimpleNamespace(tasks=[each for _, each in page], cursor=cursor)
+
+
+def test_a_few_searches_find_rare_periodic_tasks_behind_a_busy_one(shop):
+    moments = {f"job{n:02}": EVEN for n in range(50)} | {"busy": range(1000, 9000)}
+    reports = Pages(moments)
+    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in moments]
+    charts = SimpleNamespace(names=lambda _wanted: figures)
+    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    assert [(each.name, each.every_s) for each in found] == [(f"job{n:02}", 60) for n in range(50)]
+    assert {each.last.received_at for each in found} == {EVEN[-1]}
+    assert reports.searches == 2
+
+
 def test_tasks_without_a_name_are_not_looked_at_for_a_period(shop):
     figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("", "sync")]
-    reports = SimpleNamespace(recent=lambda *_, **__: tasks(*reversed(EVEN)))
+    reports = Pages(dict.fromkeys(("", "sync", "mail", "sweep", "weekly"), EVEN))
     charts = SimpleNamespace(names=lambda _wanted: figures)
     found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
     assert [each.name for each in found] == ["sync"]
@@ -182,7 +210,7 @@ def test_steady_traffic_is_not_periodic_beside_a_whole_beat_schedule(shop, is_wh
     )
     shop.has_application(application)
     figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("mail", "weekly")]
-    reports = SimpleNamespace(recent=lambda *_, **__: tasks(*reversed(EVEN)))
+    reports = Pages(dict.fromkeys(("", "sync", "mail", "sweep", "weekly"), EVEN))
     charts = SimpleNamespace(names=lambda _wanted: figures)
     found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
     assert [each.name for each in found] == names

@@ -32,6 +32,7 @@ from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.seen_task import SeenTask
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import stub
@@ -260,12 +261,16 @@ def test_an_attached_worker_may_serve_the_queue_behind_a_limit(shop, limits, usa
 
 
 def test_a_limit_shows_how_its_line_grows_and_what_ended_in_the_last_minute(shop, limits, usage):
-    limits.with_trends(["shop"], [], 60.0)
+    ledger = TaskLedger()
+    limits.with_trends(["shop"], ledger, 60.0)
     shop.clock.advance(60)
     usage.return_value = [LimitUsage(task="pay", waiting={"mail": 9})]
     ends = (None, NOW - 1, NOW, NOW + 1, NOW + 60, NOW + 60)
-    tasks = [SeenTask("t", TaskEventKind.SUCCEEDED, name="pay", ended_at=at) for at in ends]
-    [facts] = limits.with_trends(["shop"], tasks, 60.0)
+    for number, at in enumerate(ends):
+        ledger.recents.adopt(
+            SeenTask(str(number), TaskEventKind.SUCCEEDED, name="pay", ended_at=at)
+        )
+    [facts] = limits.with_trends(["shop"], ledger, 60.0)
     assert (facts.rise, facts.done_lately) == (Rise(NOW, 5, NOW + 60, 9), 3)
 
 

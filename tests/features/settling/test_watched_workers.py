@@ -10,6 +10,7 @@ from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.vitals import QueueVitals
 from tests.controller.house import BROKER
+from tests.doubles import spy
 from tests.features.workers.fleet import NODE, Fleet
 
 
@@ -273,3 +274,14 @@ def test_the_pauses_begin_anew_when_an_old_task_may_be_back_at_the_broker(tmp_pa
     second.inspections.deliveries = ()
     assert second.after(4, "a") == ["UNKNOWN"]
     second.stop()
+
+
+def test_a_round_looks_at_countdowns_only_when_their_worker_falls_silent(watch):
+    watch.clock.advance(1)
+    watch.reports("received", "u", name="pay", has_eta=True, eta=watch.clock.wall() + 86_400)
+    signs = spy(watch.service.settling._facts, "signs")
+    watch.after(2)
+    signs.assert_not_called()
+    watch.clock.advance(3000)
+    watch.after(1)
+    signs.assert_called_once()

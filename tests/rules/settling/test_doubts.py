@@ -69,3 +69,30 @@ def test_the_pause_grows_with_the_silence_of_a_task():
     scene = Scene().start()
     pauses_s = [doubts.pause_s(scene.quiet().task, scene.now + each) for each in (40, 80, 9000)]
     assert pauses_s == [40, 80, PAUSE_S_MAX]
+
+
+def countdown(in_s=7200):
+    return Scene().report("received", has_eta=True, eta=Scene().now + in_s)
+
+
+@pytest.mark.parametrize(
+    ("scene", "is_left_alone"),
+    [
+        (countdown().beat(0, 3600), True),
+        (countdown(60).beat(0, 3600), False),
+        (countdown().gap().beat(0, 5), False),
+        (countdown().beat(0, 5, is_start=True), False),
+        (countdown().beat(0, 5, online=False), False),
+        (countdown().beat(0, 5).wait(SILENCE_S + 1), False),
+        (Scene().start().beat(1, 5), False),
+    ],
+    ids=["waits", "overdue", "gap", "reconnect", "shutdown", "silence", "runs"],
+)
+def test_a_countdown_needs_no_look_while_nothing_speaks_against_it(scene, is_left_alone):
+    held, signs = scene.quiet(), scene.signs()
+    worker = signs.workers[held.task.worker_id]
+    since = max(signs.missed_at, worker.began_at)
+    is_steady = doubts.is_steady(worker, signs.now)
+    assert (is_steady and doubts.counts_down(held.task, since, signs.now)) == is_left_alone
+    if is_left_alone:
+        assert not (doubts.is_in_doubt(held, signs) or doubts.has_lost_its_worker(held, signs))

@@ -242,6 +242,7 @@ def _basis(facts: Facts) -> Basis:
 
 
 def _of_queue(case: Case) -> Diagnosis:
+    case.facts.give_way()
     return Diagnosis(
         unknown=tuple(consuming.unknown(case)),
         state=_state(case),
