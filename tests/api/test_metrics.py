@@ -10,8 +10,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from cyme.api.metering import collector
 from cyme.api.metering.dashboard import PANELS
 from cyme.api.metering.table import METRICS, MetricKind
-from cyme.greenlets import cooperation
 from cyme.brokers.measures import BrokerMeasures
+from cyme.greenlets import cooperation
 from cyme.models.access import Caller, Role
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker

@@ -101,7 +101,7 @@ class PeriodicTasks(UseCases):
             wanted = replace(wanted, names=lacking, limit=min(PAGE_MAX, TASKS_MAX * len(lacking)))
             page = self._task_reports.page(wanted, timeout_s=self._deadlines.left_s(deadline))
             for task in page.tasks:
-                for name in {task.name, task.shadow} & latest.keys():
+                for name in latest.keys() & {task.name, task.shadow}:
                     if len(latest[name]) < TASKS_MAX:
                         latest[name].append(task)
             if page.cursor is None:

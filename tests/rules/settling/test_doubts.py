@@ -95,4 +95,5 @@ def test_a_countdown_needs_no_look_while_nothing_speaks_against_it(scene, is_lef
     is_steady = doubts.is_steady(worker, signs.now)
     assert (is_steady and doubts.counts_down(held.task, since, signs.now)) == is_left_alone
     if is_left_alone:
-        assert not (doubts.is_in_doubt(held, signs) or doubts.has_lost_its_worker(held, signs))
+        assert not doubts.is_in_doubt(held, signs)
+        assert not doubts.has_lost_its_worker(held, signs)
