@@ -26,6 +26,7 @@ from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.mutes.rules import marked
 from cyme.features.mutes.shared import SharedMutes
+from cyme.greenlets.cooperation import give_way
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import Alert, AlertKey, AlertKind
 from cyme.runtime.timers import timer_s
@@ -215,6 +216,7 @@ class AlertMonitor(PeriodicTask):
     def _notify(self, notices: Iterable[Notice]) -> None:
         due = list(notices)
         for (state, _), alert in zip(due, self._marked([each for _, each in due]), strict=True):
+            give_way()
             is_firing = state is AlertState.FIRING
             is_sent = not alert.is_muted if is_firing else alert.id in self._sent
             is_instance = alert.kind in OF_INSTANCES
