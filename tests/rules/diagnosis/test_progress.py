@@ -18,6 +18,8 @@ from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.models.alerts import AlertKind
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
 from tests.rules.diagnosis import test_diagnosis, test_diagnosis_causes, test_diagnosis_losses
 from tests.rules.diagnosis.builders import (
@@ -434,3 +436,10 @@ def test_a_rising_backlog_beside_free_slots_needs_no_more_workers():
     [found] = diagnose(facts(worker(took_s=1.0), depth=70, progress=progress, queue=queue)).findings
     assert found.reason.startswith("More tasks arrive in orders than end: 70 wait, after 10")
     assert "scale" not in found.command
+
+
+def test_a_task_that_has_outlived_a_worker_is_interrupted_until_it_ends():
+    kinds = {"open": TaskEventKind.RECEIVED, "ended": TaskEventKind.SUCCEEDED}
+    tasks = [SeenTask(uuid, kind, queue="orders", deaths=1) for uuid, kind in kinds.items()]
+    progress = accounts.by_queue(facts(worker()), tasks)["orders"]
+    assert [each.uuid for each in progress.interrupted] == ["open"]

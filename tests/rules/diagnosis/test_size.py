@@ -30,7 +30,9 @@ class Steps:
 
 def fleet(size, *, queues, depth):
     names = tuple(
-        NameFacts(name=f"job{n}", outcomes=NameOutcomes(first_at=NOW), queue=f"q{n % queues}")
+        NameFacts(
+            name=f"job{n}", outcomes=NameOutcomes(first_at=NOW, arrivals=9), queue=f"q{n % queues}"
+        )
         for n in range(size)
     )
     workers = (worker(f"w{n}", queues=(f"q{n}",)) for n in range(queues))
