@@ -15,7 +15,11 @@ from cyme.text.urls import MASK
 from cyme.text.values import CUT
 
 #: What senders write in place of a secret, with ``argsrepr`` and ``kwargsrepr``.
-_PLACEHOLDER = re.compile(r"(?i)\*{3}|\u2022{3}|redacted|[<\[](hidden|secret|filtered)[>\]]")
+_PLACEHOLDER = re.compile(
+    # Python scans a text quickly only if each choice begins with a plain character of one case.
+    r"\*\*\*|\u2022\u2022\u2022|redacted"
+    r"|<(hidden|secret|filtered)[>\]]|\[(hidden|secret|filtered)[>\]]"
+)
 
 
 def positional_in(text: str | None) -> list[Any] | None:
@@ -52,7 +56,7 @@ def _value(node: ast.expr, text: str) -> Any:
     if _has_backslash(text) and _has_backslash(ast.get_source_segment(text, node) or ""):
         return MASK
     try:
-        return _as_json(ast.literal_eval(node))
+        return _as_json(node.value if isinstance(node, ast.Constant) else ast.literal_eval(node))
     except (ValueError, TypeError, RecursionError):
         return MASK
 
@@ -61,10 +65,14 @@ def _has_backslash(text: str) -> bool:
     return "\\" in text.replace("\\'", "")
 
 
+def _is_incomplete(value: str) -> bool:
+    return value.endswith(CUT) or _PLACEHOLDER.search(value.lower()) is not None
+
+
 def _as_json(value: object) -> Any:
     """Return a value with its masks. Raises ``ValueError`` if JSON cannot carry all of it."""
     match value:
-        case str() if value == MASK or not (value.endswith(CUT) or _PLACEHOLDER.search(value)):
+        case str() if value == MASK or not _is_incomplete(value):
             return value
         case float() if math.isfinite(value):
             return value

@@ -274,8 +274,8 @@ def takes_expected(task_filter: TaskFilter) -> bool:
 
 def is_expected(task: TaskSighting) -> bool:
     """Return whether a task has failed on purpose. ``throws=(Exception,)`` excuses no defect."""
-    is_fault_of_code = nature_of(task.exception or "") in {Nature.DEFECT, Nature.MISMATCH}
-    return task.is_expected and not is_fault_of_code
+    faults_of_code = {Nature.DEFECT, Nature.MISMATCH}
+    return task.is_expected and nature_of(task.exception or "") not in faults_of_code
 
 
 def is_unreported(seen: TaskSighting | None, failed_at: float) -> bool:
