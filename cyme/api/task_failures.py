@@ -82,14 +82,15 @@ class TaskFailuresResource(Resource):
         task_filter = wanted_tasks(req, self._service)
         task_filter = replace(task_filter, states=task_filter.states or (str(TaskState.FAILURE),))
         failed = list(self._service.task_reports.matching(replace(task_filter, is_brief=True)))
-        groups = grouped(self._service.task_reports.still_open(failed))
+        still_open = list(self._service.task_reports.still_open(failed))
+        groups = grouped(still_open, GROUPS_MAX + 1)
         hidden = {} if req.caller.sees_values else {"place": None}
         shown = groups[:GROUPS_MAX]
         apps = {app for each in shown for app in each.apps}
         released = filter(self._service.parts.records.releases_of, apps)
         records = self._service.account_reports.totals(released)
         until = task_filter.until or self._service.events.now()
-        since = task_filter.since or min((each.first_at for each in groups), default=until)
+        since = task_filter.since or min((each.at for each in still_open), default=until)
         replies = [
             reply(
                 FailureGroupReply,

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from functools import lru_cache
 from hashlib import blake2b
+from operator import attrgetter
 from typing import Final
 
 from msgspec import Struct
@@ -24,6 +25,8 @@ TREND_STEPS: Final = 24
 
 _ID_BYTES: Final = 5
 _IDS_KEPT: Final = 2_048
+
+_AT: Final = attrgetter("at")
 
 
 class FailureGroup(Struct, frozen=True, kw_only=True):
@@ -63,13 +66,13 @@ def _id_of(exception: str, place: str) -> str:
     return blake2b(key.encode("utf-8", "replace"), digest_size=_ID_BYTES).hexdigest()
 
 
-def grouped(tasks: Iterable[TaskSighting]) -> list[FailureGroup]:
-    """Return the groups of failed tasks, the largest first."""
+def grouped(tasks: Iterable[TaskSighting], limit: int | None = None) -> list[FailureGroup]:
+    """Return the groups of failed tasks, or ``limit`` of them, the largest first."""
     members: dict[str, list[TaskSighting]] = {}
     for task in tasks:
         members.setdefault(failure_id(task), []).append(task)
-    groups = [_group(key, alike) for key, alike in members.items()]
-    return sorted(groups, key=lambda each: (-each.count, -each.last_at))
+    keys = sorted(members, key=lambda key: (-len(members[key]), -max(map(_AT, members[key]))))
+    return [_group(key, members[key]) for key in keys[:limit]]
 
 
 def trend_of(group: FailureGroup, since: float, until: float) -> list[int]:
@@ -92,7 +95,7 @@ def release_behind(group: FailureGroup, records: Iterable[Account]) -> int | Non
 
 
 def _group(key: str, tasks: list[TaskSighting]) -> FailureGroup:
-    latest = max(tasks, key=lambda each: each.at)
+    latest = max(tasks, key=_AT)
     return FailureGroup(
         id=key,
         exception="Lost" if latest.state == "LOST" else exception_class(latest.exception or ""),

@@ -47,9 +47,7 @@ class RecordedCalls(UseCases):
             queue = next(iter(queues)) if len(queues) == 1 else None
         return rules.call_of(task, queue)
 
-    def whole(
-        self, task: TaskSighting, correction: Correction | None, queues_of: QueuesOf
-    ) -> Call:
+    def whole(self, task: TaskSighting, correction: Correction | None, queues_of: QueuesOf) -> Call:
         """Return the call to send for a task. Raises the error that says why there is none."""
         call = self.as_recorded(task, queues_of)
         has_route = self._find_application(None, self._find.app(call.app)) is not None

@@ -31,6 +31,7 @@ from cyme.monitoring.history.columns import (
 )
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
+    LIMIT_MAX,
     UUID_BEGINNING,
     TaskCount,
     TaskFilter,
@@ -58,7 +59,8 @@ SCANNED_AT_ONCE: Final = 20_000
 _STEPS: Final = 20_000
 
 #: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
-_FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
+_WITH_LABELS: Final = "CROSS JOIN labels ON labels.id = tasks.labels"
+_FROM: Final = f"FROM tasks {_WITH_LABELS}"
 _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
 
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
@@ -207,6 +209,11 @@ def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
         yield db
 
 
+def _labels_for(condition: str) -> str:
+    """Return the join of the labels, which takes most of a scan's time, if it may be needed."""
+    return "" if condition == "true" else _WITH_LABELS
+
+
 def _glob(text: str) -> str:
     """Return a pattern that finds a text, but no number inside a longer number."""
     before = "[^0-9]" if re.match("[0-9]", text[:1]) else ""
@@ -336,7 +343,7 @@ class _Search:
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(
             "SELECT position FROM tasks WHERE position < ? ORDER BY position DESC LIMIT 1 OFFSET ?",
-            (self._until, NEWEST_READ if self._wanted.text else NEWEST_ROWS),
+            (self._until, self._rows_to_scan()),
         ).fetchone()
         first = self._from if row is None else max(self._from, row[0])
         positions = self._newest(fits, first, self._until)
@@ -344,14 +351,25 @@ class _Search:
             positions += self._by_indexes(first, self._limit - len(positions))
         return positions
 
+    def _rows_to_scan(self) -> int:
+        """Return how many of the newest rows may be enough, so that the indexes are not needed."""
+        usual = NEWEST_READ if self._wanted.text else NEWEST_ROWS
+        if self._limit < LIMIT_MAX:
+            return usual
+        return 0 if self._is_rare else max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
+
     def with_texts(self, found: Sequence[int]) -> tuple[list[int], bool]:
         """Add the tasks whose texts match, and return whether there was time to read them all."""
         positions = sorted(found, reverse=True)
+        seen = set(found)
         try:
             for source in (_SHADOW_FITS, *self._text_sources()):
                 first = positions[-1] + 1 if len(positions) >= self._limit else self._from
-                for some in self._matching_in(source, first):
-                    positions = sorted({*positions, *some}, reverse=True)[: self._limit]
+                for some in filter(None, self._matching_in(source, first)):
+                    positions += (each for each in some if each not in seen)
+                    seen.update(some)
+                    positions.sort(reverse=True)  # two sorted runs, which it merges quickly
+                    del positions[self._limit :]
         except sqlite3.OperationalError as exc:
             if exc.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
                 raise
@@ -396,7 +414,7 @@ class _Search:
     def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
         return self._positions_of(
             f"SELECT position FROM {table} CROSS JOIN tasks ON position = {table}.rowid"
-            f" CROSS JOIN labels ON labels.id = tasks.labels WHERE {table} MATCH :query"
+            f" {_labels_for(self._chosen)} WHERE {table} MATCH :query"
             f" AND {table}.rowid >= :first AND {table}.rowid < :until"
             f" AND {self._chosen} AND {self._texts_fit} ORDER BY {table}.rowid DESC LIMIT :limit",
             {"query": query, "first": first, "until": until},
@@ -429,7 +447,7 @@ class _Search:
     def _counted(self, fits: str) -> int:
         # The index of labels reaches the tasks of a rare state without reading the others.
         is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
-        source = _FROM_LABELS if is_by_labels else _FROM if self._chosen != "true" else "FROM tasks"
+        source = _FROM_LABELS if is_by_labels else f"FROM tasks {_labels_for(self._chosen)}"
         where = f"{fits} AND position >= :first AND position < :until"
         values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
         query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
@@ -469,7 +487,7 @@ class _Search:
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
-        source = "FROM tasks" if where == "true" else _FROM
+        source = f"FROM tasks {_labels_for(where)}"
         return self._positions_of(
             f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",

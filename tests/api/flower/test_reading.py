@@ -33,7 +33,7 @@ TASK = TaskSighting(
     ],
 )
 def test_a_query_matches(query, matches):
-    assert compiled(query)(TASK) is matches
+    assert compiled(query).test(TASK) is matches
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_a_refused_query_has_its_reason(query, reason):
 
 
 def test_a_task_without_the_keyword_does_not_match():
-    assert compiled("kwargs:colour=red")(TASK) is False
+    assert compiled("kwargs:colour=red").test(TASK) is False
 
 
 def test_an_unknown_order_is_refused(flower):
