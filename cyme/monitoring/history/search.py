@@ -8,9 +8,7 @@ the arguments, the result, the exception or the URL, which have an index of thei
 from __future__ import annotations
 
 import json
-import re
 import sqlite3
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -29,21 +27,30 @@ from cyme.monitoring.history.columns import (
     selected,
     sighting,
 )
+from cyme.monitoring.history.text_conditions import (
+    ID_FITS,
+    LIKE,
+    NAMES_FIT,
+    PUBLIC_FITS,
+    SHADOW_FITS,
+    WORKERS_FIT,
+    WORKERS_HAVE_NUMBER,
+    texts_fit,
+    values_of,
+)
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
     LIMIT_MAX,
-    UUID_BEGINNING,
     TaskCount,
     TaskFilter,
     bounds_of,
-    id_beginning,
     is_in_texts,
     is_number_in_arguments,
     is_on_worker,
 )
 from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
-from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
+from cyme.monitoring.values.matching import has_part
 from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.values import replace
 
@@ -70,57 +77,11 @@ _RELATED: Final = {
     "due_after": f"position IN (SELECT task FROM due_times WHERE (task >> {ID_BITS}) - due > :due)",
 }
 
-_LIKE: Final = "LIKE :text ESCAPE '\\'"
-_NAMES_FIT: Final = f"name {_LIKE} OR queue {_LIKE}"
-_WORKERS_FIT: Final = f"(worker {_LIKE} OR labels.release {_LIKE})"
-_WORKERS_HAVE_NUMBER: Final = f"({_WORKERS_FIT} AND is_on_worker(:plain, worker, labels.release))"
-
-#: LIKE filters the rows first, because the exact tests are slow.
-_LOOSE: Final = "LIKE :loose ESCAPE '\\'"
-_TEXTS_MAY_FIT: Final = " OR ".join(
-    f"({each} IS NOT NULL AND (SELECT text FROM texts WHERE id = tasks.{each}) {_LOOSE})"
-    for each in ("exception", "url")
-)
-_MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_TEXTS_MAY_FIT}"
-
-#: A search without arguments finds any part of an exception or a URL, so it needs no words.
-_TEXTS_FIT: Final = f"""
-SELECT id FROM texts WHERE text {_LOOSE} AND (
-    (:text = :loose AND (NOT :is_number OR lower(' ' || text || ' ') GLOB :sure))
-    OR has_part(:plain, text)
-)
-"""
-_PUBLIC_FITS: Final = f"""position IN (
-    SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
-    UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
-)"""
-
-#: A UUID is stored as bytes, and any other id as text. Each has its range in the index of ids.
-_ID_FITS: Final = """(
-    uuid = :uuid OR uuid BETWEEN :first_uuid AND :last_uuid OR uuid BETWEEN :first_id AND :last_id
-)"""
-_UUID_DIGITS: Final = 32
-
-#: A shadow name may differ for each task, so it is no label.
-_SHADOW_FITS: Final = f"""position IN (
-    SELECT position FROM tasks INDEXED BY tasks_by_shadow
-    WHERE shadow IS NOT NULL AND shadow {_LIKE}
-)"""
 _NAMES: Final = "(SELECT value FROM json_each(:name))"
 _WITH_SHADOWS: Final = f"SELECT position FROM tasks WHERE shadow IN {_NAMES}"
 _HAS_EITHER_NAME: Final = (
     f"position IN ({_WITH_SHADOWS} UNION SELECT position {_FROM_LABELS} WHERE name IN {_NAMES})"
 )
-
-#: SQL decides where it can, because each call of Python waits for its global lock. SQLite knows the
-#: cases of ASCII letters only.
-_HAS: Final = "lower(' ' || {} || ' ') GLOB :{}"
-_ERROR: Final = "(SELECT text FROM texts WHERE id = tasks.exception)"
-_URL: Final = "(SELECT text FROM texts WHERE id = tasks.url)"
-_IS_IN_TEXTS: Final = f"is_in_texts({_ERROR}, {_URL}, args, kwargs, result)"
-
-#: Digits between two of these are in no UUID and in no decimal.
-_NO_DIGIT: Final = "[^0-9a-f.-]"
 
 #: The fraction of a search's time that the reading of texts may take.
 _TEXTS_PART: Final = 0.7
@@ -214,71 +175,6 @@ def _labels_for(condition: str) -> str:
     return "" if condition == "true" else _WITH_LABELS
 
 
-def _glob(text: str) -> str:
-    """Return a pattern that finds a text, but no number inside a longer number."""
-    before = "[^0-9]" if re.match("[0-9]", text[:1]) else ""
-    after = "[^0-9]" if re.match("[0-9]", text[-1:]) else ""
-    escaped = re.sub(r"[*?[]", r"[\g<0>]", text.lower())
-    return f"*{before}{escaped}{after}*"
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
-
-
-def _texts_fit(wanted: TaskFilter) -> str:
-    """Return the condition for the rows whose texts match a search of arguments."""
-    text = wanted.text or ""
-    fits = _IS_IN_TEXTS
-    if is_simple_text(text) and not key_and_value(text):
-        surely = _HAS.format(words.WHOLE_TEXT, "sure")
-        has = _HAS.format(words.WHOLE_TEXT, "glob")
-        fits = f"{has} AND ({surely} OR {fits})"
-    # Only for numbers and addresses does it matter what stands beside them.
-    if not (text[:1].isdecimal() or text[-1:].isdecimal() or "@" in text):
-        fits = f"args {_LIKE} OR kwargs {_LIKE} OR result {_LIKE} OR {fits}"
-    return f"(({_MAY_FIT}) AND ({fits}))"
-
-
-def _values_of(wanted: TaskFilter) -> dict[str, object]:
-    """Return the values that the conditions name, apart from labels and times."""
-    text = wanted.text or ""
-    entry = key_and_value(text) if wanted.in_arguments else None
-    escaped = "%".join(map(_escaped, entry or [text]))
-    # LIKE knows the cases of ASCII letters only, so any other letter becomes a wildcard.
-    loose = "".join(each if each.isascii() else "_" for each in escaped)
-    loose = loose.replace("'", "%'")
-    is_number = text.isdecimal()
-    return {
-        "is_number": is_number,
-        "sure": f"*{_NO_DIGIT}{text}{_NO_DIGIT}*" if is_number else _glob(text),
-        "text": f"%{_escaped(text)}%",
-        "loose": f"%{loose}%",
-        "glob": _glob(text),
-        "due": 1000 * (wanted.due_after or 0),
-        "plain": wanted.text,
-        "uuid": packed_id(text),
-        "root": packed_id(wanted.root or ""),
-        "group": packed_id(wanted.group or ""),
-        **_ranges_of_ids(wanted),
-    }
-
-
-def _ranges_of_ids(wanted: TaskFilter) -> dict[str, bytes | str | None]:
-    """Return the bounds of the ids that begin with the text of a filter; None matches no id."""
-    beginning = id_beginning(wanted)
-    bounds: dict[str, bytes | str | None]
-    bounds = dict.fromkeys(("first_uuid", "last_uuid", "first_id", "last_id"))
-    digits = beginning.replace("-", "")
-    if UUID_BEGINNING.fullmatch(beginning) and len(digits) <= _UUID_DIGITS:
-        bounds["first_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "0"))
-        bounds["last_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "f"))
-    if beginning and wanted.is_wide:
-        bounds["first_id"] = beginning
-        bounds["last_id"] = beginning + chr(sys.maxunicode)
-    return bounds
-
-
 class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
@@ -288,7 +184,7 @@ class _Search:
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
-        self._values = _values_of(wanted)
+        self._values = values_of(wanted)
         has_labels: list[str] = []
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
         for name, choices in wanted.choices().items():
@@ -321,24 +217,24 @@ class _Search:
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
-        workers_fit = _WORKERS_HAVE_NUMBER if self._values["is_number"] else _WORKERS_FIT
+        workers_fit = WORKERS_HAVE_NUMBER if self._values["is_number"] else WORKERS_FIT
         has_no_worker = is_number_in_arguments(wanted)
-        self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
-        self._texts_fit = _texts_fit(wanted) if wanted.in_arguments else _PUBLIC_FITS
+        self._labels_fit = f"({NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
+        self._texts_fit = texts_fit(wanted) if wanted.in_arguments else PUBLIC_FITS
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR {_ID_FITS} OR shadow {_LIKE} OR {self._texts_fit}"
+        fits = f"{self._labels_fit} OR {ID_FITS} OR shadow {LIKE} OR {self._texts_fit}"
         if self._wanted.is_wide and self._wanted.in_arguments:
-            fits += f" OR {_PUBLIC_FITS}"
+            fits += f" OR {PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
 
     def positions(self) -> list[int]:
         """Return the newest tasks that match by their labels or their ids."""
         fits = self._chosen
         if self._wanted.text:
-            fits += f" AND ({self._labels_fit} OR {_ID_FITS})"
+            fits += f" AND ({self._labels_fit} OR {ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(
@@ -363,7 +259,7 @@ class _Search:
         positions = sorted(found, reverse=True)
         seen = set(found)
         try:
-            for source in (_SHADOW_FITS, *self._text_sources()):
+            for source in (SHADOW_FITS, *self._text_sources()):
                 first = positions[-1] + 1 if len(positions) >= self._limit else self._from
                 for some in filter(None, self._matching_in(source, first)):
                     positions += (each for each in some if each not in seen)
@@ -379,18 +275,18 @@ class _Search:
     def _text_sources(self) -> list[words.Part | str]:
         """Return the parts of the index, and a condition for the rows that they lack."""
         if not self._wanted.in_arguments:
-            return [_PUBLIC_FITS]
+            return [PUBLIC_FITS]
         # Words are found inside longer ones anyway, so only digits at an edge need this.
         text = self._wanted.text or ""
         needs_parts = self._wanted.is_wide and (text[0].isdecimal() or text[-1].isdecimal())
-        parts = [_PUBLIC_FITS] if needs_parts else []
+        parts = [PUBLIC_FITS] if needs_parts else []
         if self._is_related or not words.has_fts5():
             return [*parts, words.HAS_TEXT]
         return [*words.parts(self._db), *parts, words.UNINDEXED]
 
     def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
         """Yield the newest matches of a source, in portions, so that a timeout loses few."""
-        if source in (_PUBLIC_FITS, _SHADOW_FITS):
+        if source in (PUBLIC_FITS, SHADOW_FITS):
             yield self._newest(f"{source} AND {self._chosen}", first, self._until)
             return
         if isinstance(source, str):
@@ -478,7 +374,7 @@ class _Search:
         if self._wanted.text:
             # The + keeps SQLite from scanning the positions instead of the ids.
             positions += self._positions_of(
-                f"SELECT position {_FROM} WHERE {_ID_FITS} AND {self._has_labels}"
+                f"SELECT position {_FROM} WHERE {ID_FITS} AND {self._has_labels}"
                 " AND +position >= :first AND +position < :until"
                 " ORDER BY +position DESC LIMIT :limit",
                 bounds,
