@@ -56,8 +56,8 @@ from cyme.values import replace
 #: The timeout for all branches to answer, in seconds.
 TASK_QUERY_TIMEOUT_S: Final = 2.0
 
-#: The most tasks that one bulk action selects, the size of the first page, the timeout for a page, and
-#: the pause for other greenlets after it. Times are in seconds.
+#: The most tasks that one bulk action selects, the size of the first page, the timeout for a page,
+#: and the pause for other greenlets after it. Times are in seconds.
 SELECTED_MAX: Final = 50_000
 FOUND_AT_A_TIME: Final = 250
 FIND_S: Final = 10.0
