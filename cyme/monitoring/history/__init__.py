@@ -12,8 +12,8 @@ The way of a task
    asking branch adds up. ``volumes`` explains why no file counts twice.
 
 ``schema`` has the tables. ``rows``, ``attempts``, ``performance`` and ``words`` fill them.
-``search``, ``cured``, ``charts`` and ``workflows`` only read. ``text_conditions`` and ``hints``
-have the SQL of a search.
+``search``, ``cured``, ``charts`` and ``workflows`` only read, through ``connections``.
+``text_conditions`` and ``hints`` have the SQL of a search.
 
 Terms
 -----

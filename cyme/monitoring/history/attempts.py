@@ -15,8 +15,8 @@ from cyme.monitoring.attempts.attempt import ATTEMPTS_MAX, Attempt, Cause
 from cyme.monitoring.attempts.timeline import attempts_in
 from cyme.monitoring.history import rows
 from cyme.monitoring.history.columns import id_text, packed_id, text_id
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.schema import LISTED_IDS, listed_ids
-from cyme.monitoring.history.search import reading
 from cyme.monitoring.positions import first_position
 
 #: In the order of ``_row``. A later record of an attempt replaces the earlier one.

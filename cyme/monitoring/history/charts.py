@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cyme.monitoring.history.columns import DUE
-from cyme.monitoring.history.search import reading
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.periods import ROWS_MAX, Minutes, PeriodFigures, QueuePeak
 from cyme.monitoring.positions import ID_BITS
 from cyme.monitoring.task_charts import (

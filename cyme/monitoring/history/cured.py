@@ -17,8 +17,9 @@ from typing import Final
 
 from cyme.models.task_events import WAITS, cause_in, location_in
 from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.schema import IS_RETRIED
-from cyme.monitoring.history.search import conditions_of, reading
+from cyme.monitoring.history.search import conditions_of
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
     NOWHERE,

@@ -36,6 +36,7 @@ from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import (
     schema,
 )
+from cyme.monitoring.history.connections import KeptConnections
 from cyme.monitoring.history.rows import unlisted_minutes
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.volume_store import VolumeStore
@@ -134,6 +135,7 @@ class TaskHistory:
         # Searches use a single thread too, because each thread keeps the memory that it allocates.
         self._reader: ThreadPool | None = None
         self._read_lock = BoundedSemaphore()
+        self._connections = KeptConnections()
         self._log = RateLimitedLog(logger, self.clock)
         # Write at once, because a file of an earlier version is searchable only after its upgrade.
         self._writing = PeriodicTask(
@@ -166,7 +168,7 @@ class TaskHistory:
         self._writing.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self.write(whole=True)
-            self._thread.apply(self.store.close)
+            self.in_writer(self.store.close)
             self._thread.kill()
             if reader is not None:
                 reader.kill()
@@ -181,6 +183,7 @@ class TaskHistory:
         """Do work on the store in its thread."""
         if self._thread is None:
             raise Unavailable("The branch is starting or stopping.")
+        self._connections.close()  # the work may remove or replace a file
         done: T | Exception = self._thread.apply(wrap_errors(Exception, work))
         if isinstance(done, Exception):
             raise done
@@ -370,16 +373,7 @@ class TaskHistory:
         self.note_loss(Span(since, batch.now, Reason.WRITE_REFUSED.value))
 
     def _rows(self, waiting: Iterable[_Unwritten]) -> list[TaskSighting]:
-        rows = []
-        located: dict[tuple[str, str, str], TaskSighting] = {}  # few workers have many tasks
-        for task in (each.task for each in waiting):
-            key = task.worker_id, task.worker, task.app
-            if (alike := located.get(key)) is None:
-                seen = located[key] = self.sighting(task)
-            else:
-                seen = task.sighting(app=alike.app, instance=alike.instance)
-            rows.append(task.with_details(seen))
-        return rows
+        return [each.task.with_details(self.sighting(each.task)) for each in waiting]
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -414,10 +408,11 @@ class TaskHistory:
         if reader is None or not self._read_lock.acquire(timeout=timeout_s):
             return [], False
         parts: list[T] = []
+        call = wrap_errors(sqlite3.Error, self._connections.call)
         try:
             for path in paths:
                 left_s = deadline - self.clock.monotonic()
-                part = reader.apply(wrap_errors(sqlite3.Error, read), (path, *arguments, left_s))
+                part = reader.apply(call, (read, path, *arguments, left_s))
                 if not isinstance(part, sqlite3.Error):
                     parts.append(part)
                     continue

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from cyme.monitoring.history.columns import COLUMNS, sighting
-from cyme.monitoring.history.search import conditions_of, reading
+from cyme.monitoring.history.connections import reading
+from cyme.monitoring.history.search import conditions_of
 from cyme.monitoring.listing.filters import TaskFilter, bounds_of
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.positions import ID_BITS

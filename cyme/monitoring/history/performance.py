@@ -23,8 +23,8 @@ from typing import Any, Final
 import msgspec
 
 from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.rows import execute
-from cyme.monitoring.history.search import reading
 from cyme.monitoring.performance import spans
 from cyme.monitoring.performance.runs import Run, Series, earlier_run
 from cyme.monitoring.performance.spans import Selection

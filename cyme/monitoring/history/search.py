@@ -11,7 +11,6 @@ import json
 import sqlite3
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
@@ -27,6 +26,7 @@ from cyme.monitoring.history.columns import (
     selected,
     sighting,
 )
+from cyme.monitoring.history.connections import limit_time, reading
 from cyme.monitoring.history.text_conditions import (
     ID_FITS,
     LIKE,
@@ -62,8 +62,6 @@ NEWEST_READ: Final = 400
 #: Rows that the index of words lacks are read in portions of this many.
 SCANNED_AT_ONCE: Final = 20_000
 
-#: SQLite checks the deadline after this many steps.
-_STEPS: Final = 20_000
 
 #: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
 _WITH_LABELS: Final = "CROSS JOIN labels ON labels.id = tasks.labels"
@@ -118,9 +116,9 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
         positions = finder.positions()
         is_in_time = True
         if wanted.text:
-            _limit_time(db, began + timeout_s * _TEXTS_PART)
+            limit_time(db, began + timeout_s * _TEXTS_PART)
             positions, is_in_time = finder.with_texts(positions)
-            _limit_time(db, began + timeout_s)
+            limit_time(db, began + timeout_s)
         columns = BRIEF_COLUMNS if wanted.is_brief else COLUMNS
         rows = db.execute(
             f"SELECT {columns} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
@@ -155,19 +153,6 @@ def counts(
 def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
     """Return the SQL condition of a filter and its values, without the time."""
     return _Search(db, wanted, wanted.limit).conditions()
-
-
-def _limit_time(db: sqlite3.Connection, deadline: float) -> None:
-    db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS)
-
-
-@contextmanager
-def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
-    """Open a history for a block. All queries in the block share the timeout."""
-    deadline = time.monotonic() + timeout_s
-    with closing(schema.connect_to_read(path)) as db:
-        _limit_time(db, deadline)
-        yield db
 
 
 def _labels_for(condition: str) -> str:

@@ -22,7 +22,7 @@ from cyme.formats.compressed import inflated
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.history import attempts, rows, schema
 from cyme.monitoring.history.bounds import SPANS_MAX
-from cyme.monitoring.history.search import reading
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.missing_periods import Span

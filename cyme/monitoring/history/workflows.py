@@ -17,8 +17,9 @@ from typing import Final
 from cyme.models.tasks import TaskState
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.columns import id_text, packed_id
+from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.schema import IS_TIED
-from cyme.monitoring.history.search import conditions_of, reading
+from cyme.monitoring.history.search import conditions_of
 from cyme.monitoring.listing.filters import TaskFilter, bounds_of
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask

@@ -5,8 +5,8 @@ import gevent
 import pytest
 
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.history import connections, schema, search, volume_file
 from cyme.monitoring.history import history as keeping
-from cyme.monitoring.history import search, volume_file
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.listing.filters import TaskFilter
@@ -231,9 +231,24 @@ def test_a_wrong_date_erases_neither_tasks_nor_figures(tmp_path, recorder, is_re
         recorder.clock.jump(30 * 86_400)
     recorder.history.write()
     assert recorder.listed() == {"u1": "SUCCESS"}
-    with search.reading(recorder.writer.path, 5.0) as db:
+    with connections.reading(recorder.writer.path, 5.0) as db:
         assert db.execute("SELECT count(*) FROM totals, minutes").fetchone() == (1,)
     recorder.clock.advance(2 * 86_400)
     recorder.history.write()
     assert recorder.listed() == {}
     recorder.history.stop(5.0)
+
+
+def test_reads_between_two_writes_share_a_connection(recorder, monkeypatch):
+    opened = []
+    connect = schema.connect_to_read
+    monkeypatch.setattr(schema, "connect_to_read", lambda it: opened.append(it) or connect(it))
+    recorder.hear("succeeded", name="add")
+    recorder.history.write()
+    assert [recorder.listed() for _ in range(3)] == [{"u1": "SUCCESS"}] * 3
+    assert len(opened) == 1
+    for _ in range(2):  # each count has a temporary table
+        assert recorder.queries.counts([TaskFilter()], [], timeout_s=5.0)[0].count == 1
+    recorder.hear("failed", "u2", name="add")
+    recorder.history.write()
+    assert recorder.listed() == {"u1": "SUCCESS", "u2": "FAILURE"}
