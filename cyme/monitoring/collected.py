@@ -47,6 +47,9 @@ LAST_EVENTS_MAX: Final = 20_000
 RELEASED_MAX: Final = 1_000
 RELEASE_PAUSE_S: Final = 0.001
 
+#: While more events wait, a new task waits at most this many seconds for its end to be among them.
+BURST_S_MAX: Final = 0.25
+
 #: The look for vanished workers reads the departed ones too, so it has this pause, in seconds.
 EXPIRY_PERIOD_S: Final = 30.0
 
@@ -123,6 +126,8 @@ class Collected:
         self._detail = Detail.ALL
         self._taken_until: float | None = None  # the time of the latest event
         self._backlog_s = 0.0
+        self._has_backlog = False
+        self._burst_began_at = inf
 
     def use(self, broker: Broker) -> None:
         """Name the broker as its newest listener reaches it."""
@@ -158,7 +163,10 @@ class Collected:
         self._last |= {(it.node, it.kind): it.at for it in events if isinstance(it, TaskEvent)}
         # A branch that is behind lets new tasks wait for their ends, so that more are joined.
         released_max = len(events) + RELEASED_MAX if self._detail is Detail.ALL else 0
-        self.enter(self._successes.join(events, released_max))
+        now = self.clock.monotonic()
+        is_last = not self._has_backlog or now - self._burst_began_at >= BURST_S_MAX
+        self._burst_began_at = inf if is_last else min(self._burst_began_at, now)
+        self.enter(self._successes.join(events, released_max, is_last=is_last))
         if events:
             self._taken_until = events[-1].at
 
@@ -296,6 +304,7 @@ class Collected:
 
     def on_backlog(self, lag_s: float, fill: float) -> None:
         self._backlog_s = lag_s
+        self._has_backlog = fill > 0
         storable = Detail.COUNTS if self.history.is_crowded else Detail.ALL
         self._detail = min(affordable_detail(lag_s, fill), storable)
 

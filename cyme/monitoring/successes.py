@@ -54,11 +54,15 @@ class Successes:
         self._before_gap: dict[str, list[TaskEvent]] = {}
 
     def join(
-        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int
+        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int, *, is_last: bool = True
     ) -> Iterator[list[Success] | TaskEvent | WorkerEvent]:
-        """Yield successes and other events. Up to ``released_max`` unfinished tasks pass too."""
+        """Yield successes and other events. Up to ``released_max`` unfinished tasks pass too.
+
+        Args:
+            is_last: Whether these events end a burst. Otherwise the rest may have further ends.
+        """
         joined: dict[str, Success] = {}
-        for each in self._join(events, released_max, joined):
+        for each in self._join(events, released_max, joined, is_last=is_last):
             if isinstance(each, list):
                 joined[each[0].uuid] = each
                 continue
@@ -71,15 +75,21 @@ class Successes:
             yield list(joined.values())
 
     def _join(
-        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int, joined: Container[str]
+        self,
+        events: Iterable[TaskEvent | WorkerEvent],
+        released_max: int,
+        joined: Container[str],
+        *,
+        is_last: bool,
     ) -> Iterator[Success | TaskEvent | WorkerEvent]:
         waiting = self._waiting
         for event in events:
             if isinstance(event, WorkerEvent):
                 # A heartbeat counts the running tasks, so it must not overtake their starts.
-                released = min(released_max, len(waiting))
-                released_max -= released
-                yield from self.release(released)
+                own_tasks = self._waiting_at(event.node)[:released_max] if released_max else []
+                released_max -= len(own_tasks)
+                for uuid in own_tasks:
+                    yield from waiting.pop(uuid)
                 own = event.own_state
                 yield from waiting.pop(event.ignored if own is None else own.uuid, ())
                 yield event
@@ -102,7 +112,10 @@ class Successes:
                 yield from waiting.pop(uuid)
             elif kind is SUCCEEDED:
                 yield waiting.pop(uuid)
-        yield from self.release(max(released_max, len(waiting) - WAITING_MAX))
+        yield from self.release(max(released_max if is_last else 0, len(waiting) - WAITING_MAX))
+
+    def _waiting_at(self, node: str) -> list[str]:
+        return [uuid for uuid, events in self._waiting.items() if events[-1].node == node]
 
     def release(self, tasks_max: int) -> Iterator[TaskEvent]:
         """Yield the events of the tasks that have waited longest."""

@@ -2,7 +2,9 @@
 
 import pytest
 
+from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import handover, positions
+from cyme.monitoring.collected import BURST_S_MAX
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.missing_periods import Reason
@@ -11,6 +13,7 @@ from cyme.monitoring.task_charts import ChartFilter
 from tests.controller.house import BROKER
 from tests.monitoring.collecting import task_event
 from tests.monitoring.history.test_copies import open_town  # noqa: F401 - a fixture
+from tests.support import WALL_S
 
 
 @pytest.fixture
@@ -130,3 +133,31 @@ def test_tasks_with_one_position_keep_their_rows_and_count_once(town, sink, monk
         sink.take([task_event(kind, uuid, name="add", queue="q") for uuid in uuids])
         town.settle()
     assert town.counts() == {3}
+
+
+def test_a_task_is_counted_once_if_its_end_is_in_the_same_burst(town, sink):
+    sink.on_backlog(0.01, 0.01)
+    run(town, "short", end=None)
+    run(town, "long", end=None)
+    assert sink.ledger.recents.find("short") is None
+    sink.on_backlog(0.0, 0.0)
+    town.publish("succeeded", "short")
+    assert sink.ledger.recents.find("short").is_joined
+    assert sink.ledger.recents.find("long").state == "STARTED"
+
+
+def test_a_burst_that_goes_on_holds_no_task_back_for_long(town, sink):
+    sink.on_backlog(0.01, 0.01)
+    run(town, "long", end=None)
+    town.leader.clock.advance(2 * BURST_S_MAX)
+    run(town, "later")
+    assert sink.ledger.recents.find("long").state == "STARTED"
+
+
+def test_a_heartbeat_in_a_burst_follows_the_starts_of_its_own_worker(town, sink):
+    sink.on_backlog(0.01, 0.01)
+    run(town, "long", end=None)
+    sink.take([WorkerEvent("other@b1", WALL_S, online=True)])
+    assert sink.ledger.recents.find("long") is None
+    sink.take([WorkerEvent(task_event("started").node, WALL_S, online=True)])
+    assert sink.ledger.recents.find("long").state == "STARTED"
