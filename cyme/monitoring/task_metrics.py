@@ -68,7 +68,7 @@ class TaskMetrics:
         #: Tasks whose queue is not reported yet, and when they began to wait for it. For a plain
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
-        self._labels: dict[str, dict[str, str]] = {}
+        self._labels: defaultdict[str, dict[str, str]] = defaultdict(dict)
 
     def await_queue(self, tasks: Iterable[SeenTask], now: float) -> None:
         self._unplaced.extend((now, task) for task in tasks)
@@ -88,10 +88,11 @@ class TaskMetrics:
         name = self._label("name", tasks[0].name or UNKNOWN, NAMES_MAX)
         queue = self._label("queue", tasks[0].queue, QUEUES_MAX)
         self._measure(tasks, name, queue)
-        counts: defaultdict[tuple[str, TaskEventKind, str], int] = defaultdict(int)
+        counts: dict[tuple[str, TaskEventKind, str], int] = {}
         for task in tasks:
             for event in task.uncounted:
-                counts[event.node, event.kind, event.exception] += 1
+                key = event.node, event.kind, event.exception
+                counts[key] = counts.get(key, 0) + 1
             task.uncounted = ()
         for (node, kind, exception), count in counts.items():
             who = _sender(node) if kind is SENT else node
@@ -129,19 +130,19 @@ class TaskMetrics:
         return self.usage[name]
 
     def _label(self, kind: str, value: str, most: int) -> str:
-        values = self._labels.setdefault(kind, {})
+        values = self._labels[kind]
         if value in values or len(values) < most:
             return values.setdefault(value, value)
         return OTHER
 
     def free_labels(self) -> None:
         """Forget the values that no counter and no histogram has any more."""
-        self._labels = {}
+        self._labels.clear()
         counted = ((each.name, each.queue, each.exception) for each in self.counts())
         timed = ((name, queue, "") for name, queue in (*self.runtimes, *self.waits))
         for labels in {*counted, *timed}:
             for kind, value in zip(("name", "queue", "exception"), labels, strict=True):
-                self._labels.setdefault(kind, {})[value] = value
+                self._labels[kind][value] = value
 
     def counts(self) -> list[TaskCount]:
         return self.counters.by_name()

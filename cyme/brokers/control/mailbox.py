@@ -96,6 +96,11 @@ class PendingCommand(Struct):
     def is_answered(self) -> bool:
         return not self.collects_all and self.answers.keys() >= self.nodes
 
+    def add_answer(self, node: str, answer: object) -> None:
+        """Keep equal lists once, because most workers name the same thousand tasks."""
+        last = next(reversed(self.answers.values()), None)
+        self.answers[node] = last if isinstance(answer, list) and answer == last else answer
+
 
 def questions(
     names: Iterable[str], nodes: Sequence[str], *, is_brief: bool = True
@@ -346,11 +351,13 @@ class Mailbox:
             for node in nodes & pending.answers.keys():
                 earlier = pending.repeated.get(node, [])
                 pending.repeated[node] = [*earlier, pending.answers[node]][-NAMESAKES_MAX:]
-            pending.answers |= {node: body[node] for node in nodes}
+            for node in nodes:
+                pending.add_answer(node, body[node])
             if isinstance(further := body.get(ALSO), list):
                 pending.batching |= nodes
                 for each, answer in zip(pending.also or (), further, strict=False):
-                    each.answers |= dict.fromkeys(nodes, answer)
+                    for node in nodes:
+                        each.add_answer(node, answer)
 
     def _body_of(self, message: Message) -> object:
         if message.errors:

@@ -94,6 +94,12 @@ def _statement(raw: RawStatement) -> Statement:
     )
 
 
+@lru_cache(maxsize=4_096)
+def _shared(label: str) -> str:
+    """Return one object for equal names. That saves memory, and makes each lookup quicker."""
+    return label
+
+
 def _worker_id(raw: RawEvent, stated: Statement) -> str:
     return worker_id_of(raw.hostname[:NODE_CHARS_MAX], stated.identity or raw.pid)
 
@@ -111,7 +117,7 @@ def _event(
         raw.type = _OWN_TYPES[raw.type]
     kind = _KINDS.get(raw.type)
     at = moment_of(raw.timestamp, now)
-    node = raw.hostname[:NODE_CHARS_MAX]
+    node = _shared(raw.hostname[:NODE_CHARS_MAX])
     if kind is None:
         return _other_event(raw, stated, node, at, text)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX or raw.cyme_receipt == COPIED_RECEIPT:
@@ -230,7 +236,7 @@ def _usage(
 
 def _named(event: TaskEvent, raw: RawEvent, text: Callable[[Any], Any]) -> TaskEvent:
     """Add the fields that Celery reports when a task is sent or received."""
-    name = (raw.cyme_task or raw.name or "")[:NAME_CHARS_MAX]
+    name = _shared((raw.cyme_task or raw.name or "")[:NAME_CHARS_MAX])
     return msgspec.structs.replace(
         event,
         name=name,

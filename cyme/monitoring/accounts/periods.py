@@ -216,7 +216,7 @@ def size_of(periods: Sequence[Period]) -> int:
 
 
 def shrunk(periods: Sequence[Period], size_max: int) -> list[Period]:
-    """Return the same runs in fewer periods. If that is not enough, the oldest lose their groups."""
+    """Return the same runs in fewer periods. If they are still too many, the oldest lose parts."""
     fewer = coarsened(periods, min(FINE_PERIODS, max(FINE_PERIODS_MIN, size_max // 2)))
     excess = size_of(fewer) - size_max
     for each in fewer:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import copy
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 from cyme.models.latest import Latest
@@ -33,6 +33,9 @@ from cyme.monitoring.seen_task import SeenTask
 from cyme.store.records import RecordStore
 
 _COUNTED: Final = ENDINGS | {TaskEventKind.REVOKED}
+
+#: Thousands of runs and parents keep the same series.
+_series: Final = lru_cache(maxsize=4_096)(Series)
 
 
 class RunCounter:
@@ -87,13 +90,13 @@ class RunCounter:
         first, first_event = reported[0]
         if not is_biased:  # without the successes, all tasks would seem to fail
             group = self.attached_runs.group_of(_worker_of(first, first_event))
-            origin = Origin(Series(app, first.name, release), group)
+            origin = Origin(_series(app, first.name, release), group)
             self._count_endings(reported, origin, now)
             self._work.take(reported, origin, now)
             if first_event.kind in ENDINGS:
                 self._count_for_worker(reported, origin, now)
         if first_event.kind in ENDS and first.name:
-            series = Series(first.app or app, first.name, release)
+            series = _series(first.app or app, first.name, release)
             for task, event in reported:
                 self.history.note_run(ended_run(task, event, series), task)
 

@@ -6,8 +6,9 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from cyme.models.task_events import FAILED, RETRIED, SUCCEEDED, TaskEvent, Usage
+from cyme.models.task_events import FAILED, RETRIED, SUCCEEDED, TaskEvent
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.record import UNMEASURED
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 
@@ -62,7 +63,7 @@ def ended_run(task: SeenTask, event: TaskEvent, series: Series) -> Run:
     wait_s = None
     if started_at is not None and ready_at is not None:
         wait_s = max(0.0, started_at - ready_at)
-    usage = event.usage or Usage()
+    usage = event.usage or UNMEASURED
     return Run(
         series,
         task.uuid,
