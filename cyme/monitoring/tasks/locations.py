@@ -39,12 +39,12 @@ class WorkerLocations:
         """Cache the answers about workers until the records or the watched apps change."""
 
         @lru_cache(CACHED_WORKERS_MAX)
-        def answer_in(_state: object, worker: str) -> T:
+        def answer_in(_changes: int, _period: float, worker: str) -> T:
             return ask(worker)
 
         def answer(worker: str) -> T:
             period = self._clock.wall() // CACHED_S  # a tombstone grows old without a change
-            return answer_in((self._records.changes, self._watched_apps.changes, period), worker)
+            return answer_in(self._records.changes + self._watched_apps.changes, period, worker)
 
         return answer
 
