@@ -24,9 +24,7 @@ class Histogram:
         """Return the cumulative count for each bound, followed by the total count."""
         return list(accumulate(self._counts))
 
-    def __add__(self, other: Histogram) -> Histogram:
-        """Return the observations of two histograms with the same bounds."""
-        both = Histogram(self.bounds)
-        both.total = self.total + other.total
-        both._counts = [a + b for a, b in zip(self._counts, other._counts, strict=True)]
-        return both
+    def add(self, other: Histogram) -> None:
+        """Add the observations of a histogram with the same bounds."""
+        self.total += other.total
+        self._counts = [a + b for a, b in zip(self._counts, other._counts, strict=True)]

@@ -76,5 +76,5 @@ def test_a_histogram_counts_what_is_not_above_a_bound():
         durations.observe(value)
     assert durations.up_to() == [2, 4, 5]
     assert durations.total == 8.65
-    twice = durations + durations
-    assert (twice.up_to(), twice.total, durations.up_to()) == ([4, 8, 10], 17.3, [2, 4, 5])
+    durations.add(durations)
+    assert (durations.up_to(), durations.total) == ([4, 8, 10], 17.3)

@@ -391,5 +391,5 @@ def _histogram(name: str, rows: Iterable[tuple[tuple[object, ...], Histogram]]) 
     """Return histograms by their labels; those with the same bounds and labels are added up."""
     by_key: dict[tuple[object, ...], Histogram] = {}
     for key, each in rows:
-        by_key[key] = by_key[key] + each if key in by_key else each
+        by_key.setdefault(key, Histogram(each.bounds)).add(each)
     return _family(name, by_key.items())

@@ -22,14 +22,14 @@ def test_the_text_is_that_of_the_library(accept):
         Family(counter("runs_total", "Runs", "name", "error"), [((ODD, "E"), 2), (("pay",), True)]),
         Family(gauge("age", "The age"), [((), inf)]),
         Family(gauge("none", "Nothing", "name"), []),
-        Family(histogram("took", "Times", "name", "app"), [((ODD, "shop"), times + times)]),
+        Family(histogram("took", "Times", "name", "app"), [((ODD, "shop"), times)]),
         Family(histogram("passes", "Passes"), [((), times)]),
     ]
     runs = CounterMetricFamily("runs", "Runs", labels=["name", "error"])
     runs.add_metric([ODD, "E"], 2)
     runs.add_metric(["pay"], 1)
     took = HistogramMetricFamily("took", "Times", labels=["name", "app"])
-    took.add_metric([ODD, "shop"], [("0.5", 2), ("1.0", 2), ("+Inf", 4)], 6.5)
+    took.add_metric([ODD, "shop"], [("0.5", 1), ("1.0", 1), ("+Inf", 2)], 3.25)
     passes = HistogramMetricFamily("passes", "Passes", [("0.5", 1), ("1.0", 1), ("+Inf", 2)], 3.25)
     age = GaugeMetricFamily("age", "The age", inf)
     families = [runs, age, GaugeMetricFamily("none", "Nothing", labels=["name"]), took, passes]
