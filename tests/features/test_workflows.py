@@ -73,7 +73,9 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
     monkeypatch.setattr(use_cases, "SELECTED_MAX", 5)
     assert not other.service.workflows.show("G", members=3).is_whole
     monkeypatch.setattr(
-        queries.search, "tied", recorder(queries.search.tied, side_effect=sqlite3.OperationalError)
+        queries.workflows,
+        "tied",
+        recorder(queries.workflows.tied, side_effect=sqlite3.OperationalError),
     )
     assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
     with pytest.raises(NotFound, match="a branch that did not answer"):
@@ -95,9 +97,9 @@ def test_a_page_is_full_behind_many_plain_tasks_and_takes_few_reads(town, monkey
     monkeypatch.setattr(queries.workflows, "WINDOW_ROWS", 100)
     monkeypatch.setattr(queries.workflows, "SCAN_S", 0.0)  # as on a busy machine
     monkeypatch.setattr(
-        queries.search,
+        queries.workflows,
         "tied",
-        reads := recorder(queries.search.tied, side_effect=queries.search.tied),
+        reads := recorder(queries.workflows.tied, side_effect=queries.workflows.tied),
     )
     leader, other = collector(town)
     for number in range(400):

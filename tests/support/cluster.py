@@ -158,6 +158,18 @@ class FakeWatching:
 
     look = ask
 
+    def ask_all(
+        self,
+        broker: Broker,
+        app: str,
+        queues: Sequence[str],
+        *,
+        with_reserved: bool,
+        timeout_s: float,
+    ) -> list[QueueVitals]:
+        read = self.ask if with_reserved else self.look
+        return [read(broker, app, queue, timeout_s=timeout_s) for queue in queues]
+
     def statuses(
         self, broker: Broker, queues: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, QueueStatus]:

@@ -292,7 +292,7 @@ class TaskReports(UseCases):
             # Each page is a search of its own, so pages grow as long as they fit into an answer.
             if len(page.tasks) < at_a_time:
                 at_a_time_max = max(FOUND_AT_A_TIME, len(page.tasks))
-            at_a_time = min(2 * at_a_time, at_a_time_max)
+            at_a_time = min(4 * at_a_time, at_a_time_max)
 
     def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
         """Yield the tasks, but for the failures that an operator has run again."""

@@ -69,7 +69,8 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
         ended = [each for each in pasts if each.has_ended and each.id in explaining]
         gone = sorted(ended, key=lambda each: each.seen_at)[-GONE_MAX:]
         if self.is_large:
-            by_node = workers_seen(self.ledger.recents.held(), self.now)
+            started = (each for each in self.ledger.recents.held() if each.kind is STARTED)
+            by_node = workers_seen(started, self.now)
             running = [self._with_reported_tasks(it, by_node.get(it.node)) for it in running]
         pasts = sorted([*running, *gone], key=lambda each: each.id)
         workers = (self.of(each).in_brief() for each in pasts)

@@ -10,7 +10,7 @@ from cyme.brokers.queues import amqp_pass, browser, redis_pass
 from cyme.brokers.queues.amqp_pass import DELAY_LEVELS, DELAY_QUEUES
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.copies import KEYS_HEADER
-from cyme.brokers.queues.messages import PAGE, task_in
+from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.errors import BrokerUnavailable, NotSupported
 from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
@@ -274,6 +274,10 @@ def test_a_message_without_an_id_is_no_task(body):
 def test_the_body_has_the_arguments_that_the_headers_lack(headers, body, texts):
     task = task_in({"task": "mail", "id": "u1", **headers}, {}, json.dumps(body).encode(), "orders")
     assert (task.unmasked.args, task.unmasked.kwargs) == texts
+
+
+def test_a_message_is_read_if_it_has_what_only_python_writes_as_json():
+    assert json_or_none(json.dumps([float("inf"), "\ud800"])) == [float("inf"), "\ud800"]
 
 
 def test_only_a_text_names_a_group():

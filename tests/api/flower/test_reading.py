@@ -170,6 +170,7 @@ def test_a_list_without_failures_looks_up_no_tracebacks(flower, branch):
 def test_a_poll_for_the_latest_receipt_leaves_older_tasks_unread(flower, branch):
     history = (TaskSighting(uuid=f"t{at}", at=at, received_at=at) for at in range(100, 0, -1))
     stub(branch.service.task_reports, "matching", return_value=history)
+    stub(branch.service.task_reports, "sightings", return_value={"t100": TaskSighting(uuid="t100")})
     reply = flower(is_api_open=True).get("/api/tasks?limit=1&sort_by=-received")
     assert list(reply.json) == ["t100"]
     assert len(list(history)) == 98

@@ -24,6 +24,7 @@ from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
 from cyme.values import replace
 from tests.controller.house import BROKER
+from tests.doubles import spy
 from tests.rules.workflows.tasks import IN_CHORD
 from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
@@ -120,6 +121,19 @@ def test_a_retry_offers_to_send_a_task_anew_and_does_it_only_when_asked(house):
     assert (request.queue, done.sent, [it.uuid for it in done.tasks]) == ("orders", 1, ["a"])
     assert "such as starred: kwargs: must have the value of card" in done.reason
     assert open_failures(house) == ["starred"]
+
+
+def test_a_retry_does_not_list_the_workers_for_each_task(house):
+    def lists_of_workers():
+        surveyed.reset_mock()
+        retry_all(house, RerunOptions())
+        return surveyed.call_count
+
+    surveyed = spy(house.service.running_workers, "surveyed")
+    for_one = lists_of_workers()
+    for uuid in "bcd":
+        fail(house, uuid)
+    assert lists_of_workers() == for_one
 
 
 def test_no_finding_advises_sending_a_lost_task_that_was_sent_anew(house):

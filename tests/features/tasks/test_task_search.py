@@ -5,9 +5,11 @@ import pytest
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.listing import merging
 from cyme.monitoring.listing.filters import CURED, TaskFilter
+from cyme.monitoring.listing.hints import Hint
 from cyme.monitoring.listing.orders import TaskOrder
 from tests.controller.house import BROKER
 from tests.controller.town import Town
+from tests.doubles import spy
 from tests.monitoring.collecting import collector, judged, leave, task_event
 from tests.monitoring.history.tasks import writer
 from tests.support import WALL_S
@@ -220,3 +222,22 @@ def test_a_sort_and_a_hidden_name_cover_the_tasks_of_all_collectors(town):
         found = house.service.task_sorting.first(wanted, slowest)
         assert [each.uuid for each in found] == ["unwritten", "slow"]
         assert house.service.task_reports.count(wanted).count == 3
+
+
+def test_a_long_selection_takes_few_searches(town, monkeypatch):
+    monkeypatch.setattr("cyme.features.tasks.use_cases.FOUND_AT_A_TIME", 2)
+    hear(town, *range(40))
+    reports = town["b2"].service.task_reports
+    page = spy(reports, "page")
+    assert len(list(reports.matching(TaskFilter(limit=100)))) == 40
+    assert page.call_count <= 4
+
+
+def test_an_outdated_row_takes_no_place_among_the_first_of_a_hint(town):
+    listening, _ = collector(town)
+    listening.listeners.deliver(BROKER, task_event("received", "u0", name="add"))
+    listening.listeners.deliver(BROKER, task_event("started", "u1", name="add"))
+    listening.service.telemetry.history.write(whole=True)
+    listening.listeners.deliver(BROKER, task_event("succeeded", "u0", 1))
+    wanted = TaskFilter(hint=Hint(sort_by="state", count=1))
+    assert "u1" in [each.uuid for each in listening.service.task_reports.matching(wanted)]

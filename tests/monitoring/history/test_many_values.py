@@ -1,6 +1,6 @@
 """Statements stay within the parameters of an old SQLite, to which ``conftest`` limits them."""
 
-from cyme.monitoring.history import search, workflows
+from cyme.monitoring.history import workflows
 from cyme.monitoring.workflows import Ties
 from tests.monitoring.history.tasks import NOW, task, writer
 
@@ -14,7 +14,7 @@ def test_a_burst_of_failures_is_written_and_found_by_thousands_of_ties(tmp_path)
         uuids=tuple(each.uuid for each in tasks[:1100]),
         roots=tuple(each.root for each in tasks[1300:]),
     )
-    found = [each.uuid for _, each in search.tied(history.path, ties, 0, 2000, 60.0)]
+    found = [each.uuid for _, each in workflows.tied(history.path, ties, 0, 2000, 60.0)]
     assert found == [each.uuid for each in (*tasks[:1100], *tasks[1300:])]
     (tally,) = workflows.tally(history.path, ties, (), 60.0)
     assert tally.count == 1300

@@ -3,7 +3,7 @@ from contextlib import closing
 
 import pytest
 
-from cyme.monitoring.history import charts, schema, search
+from cyme.monitoring.history import charts, schema, search, workflows
 from cyme.monitoring.history import writer as writing
 from cyme.monitoring.history.writer import DAY_S
 from cyme.monitoring.listing.filters import TaskFilter
@@ -262,7 +262,7 @@ def test_what_version_2_wrote_is_kept_and_joins_a_workflow(tmp_path):
     new = task(2, outer_group="g", plan="[]", tries=((1.0, 2.0, 3.0, "RETRY"),))
     writer(tmp_path).write([new], NOW)
     assert search.find(path, [task(1).uuid, new.uuid], 5.0) == [task(1, group="g"), new]
-    tied = [each for _, each in search.tied(path, Ties(groups=("g",)), 0, 10, 5.0)]
+    tied = [each for _, each in workflows.tied(path, Ties(groups=("g",)), 0, 10, 5.0)]
     assert tied == [workflow_task(each, "shop", "w1") for each in (task(1, group="g"), new)]
 
 

@@ -141,6 +141,18 @@ def test_a_failed_task_that_was_sent_again_waits_until_a_worker_reports_it():
     assert (again.state, again.resent_at) == ("STARTED", 9.0)
 
 
+def test_the_tasks_that_wait_again_are_listed_also_after_a_handover():
+    recents, later = RecentTasks(), RecentTasks()
+    for uuid in "uv":
+        recents.take(task_event("failed", 3.0, uuid))
+    recents.set_resent("u", 9.0)
+    for task in recents:
+        later.adopt(task)
+    assert recents.waiting_again() == later.waiting_again() == [recents.find("u")]
+    recents.take(task_event("started", 10.0))
+    assert recents.waiting_again() == []
+
+
 def test_the_group_of_a_task_is_known_from_its_start():
     assert seen(RECEIVED, task_event("started", 2.0, group="g"), SUCCEEDED).sighting().group == "g"
 
