@@ -29,6 +29,7 @@ from cyme.brokers.connection.connections import connect, leave
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
+from cyme.greenlets.cooperation import give_way
 from cyme.models.records import Broker
 from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF, READS_OWN_TYPES
@@ -94,6 +95,11 @@ class PendingCommand(Struct):
     @property
     def is_answered(self) -> bool:
         return not self.collects_all and self.answers.keys() >= self.nodes
+
+    def add_answer(self, node: str, answer: object) -> None:
+        """Keep equal lists once, because most workers name the same thousand tasks."""
+        last = next(reversed(self.answers.values()), None)
+        self.answers[node] = last if isinstance(answer, list) and answer == last else answer
 
 
 def questions(
@@ -283,6 +289,8 @@ class Mailbox:
         timeout_s = max(min(left_s, WAIT_STEP_S), LAST_POLL_S)
         if self._list is None:
             self.connection.drain_events(timeout=timeout_s)
+            if len(commands) > POLL_COMMANDS_MAX:  # a socket that is never empty does not wait
+                give_way()
             return
         # A single worker replies one by one, so a read of several replies would find nothing.
         expects_many = any(
@@ -343,11 +351,13 @@ class Mailbox:
             for node in nodes & pending.answers.keys():
                 earlier = pending.repeated.get(node, [])
                 pending.repeated[node] = [*earlier, pending.answers[node]][-NAMESAKES_MAX:]
-            pending.answers |= {node: body[node] for node in nodes}
+            for node in nodes:
+                pending.add_answer(node, body[node])
             if isinstance(further := body.get(ALSO), list):
                 pending.batching |= nodes
                 for each, answer in zip(pending.also or (), further, strict=False):
-                    each.answers |= dict.fromkeys(nodes, answer)
+                    for node in nodes:
+                        each.add_answer(node, answer)
 
     def _body_of(self, message: Message) -> object:
         if message.errors:
