@@ -47,7 +47,7 @@ from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
-from cyme.monitoring.vitals import TaskSighting, TaskTotals
+from cyme.monitoring.vitals import VALUES, TaskSighting, TaskTotals
 from cyme.peers.late_branches import late_branches, note_late
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
@@ -268,9 +268,9 @@ class TaskReports(UseCases):
         """
         if wanted.failure is not None:
             states = wanted.states or (str(TaskState.FAILURE),)
-            failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
-            members = (each for each in failed if failure_id(each) == wanted.failure)
-            yield from islice(self.still_open(members), wanted.limit)
+            every = replace(wanted, failure=None, states=states, limit=SELECTED_MAX, is_brief=True)
+            members = (each for each in self.matching(every) if failure_id(each) == wanted.failure)
+            yield from self._with_values(islice(self.still_open(members), wanted.limit))
             return
         left = min(wanted.limit, SELECTED_MAX)
         slow: set[BranchId] = set()
@@ -293,6 +293,14 @@ class TaskReports(UseCases):
             if len(page.tasks) < at_a_time:
                 at_a_time_max = max(FOUND_AT_A_TIME, len(page.tasks))
             at_a_time = min(4 * at_a_time, at_a_time_max)
+
+    def _with_values(self, tasks: Iterator[TaskSighting]) -> Iterator[TaskSighting]:
+        """Add to brief tasks what they lack."""
+        while some := list(islice(tasks, FOUND_AT_A_TIME)):
+            whole = self.sightings([each.uuid for each in some], timeout_s=FIND_S)
+            for task in some:
+                source = whole.get(task.uuid, task)
+                yield replace(task, **{name: getattr(source, name) for name in VALUES})
 
     def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
         """Yield the tasks, but for the failures that an operator has run again."""

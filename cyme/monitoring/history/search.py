@@ -124,7 +124,7 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             f"SELECT {columns} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
             (json.dumps(positions),),
-        )
+        ).fetchall()
         return Matches([sighting(row) for row in rows], is_late=not is_in_time)
 
 

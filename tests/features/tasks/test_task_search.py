@@ -2,6 +2,7 @@ from itertools import chain
 
 import pytest
 
+from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.listing import merging
 from cyme.monitoring.listing.filters import CURED, TaskFilter
@@ -11,7 +12,7 @@ from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.doubles import spy
 from tests.monitoring.collecting import collector, judged, leave, task_event
-from tests.monitoring.history.tasks import writer
+from tests.monitoring.history.tasks import task, writer
 from tests.support import WALL_S
 
 
@@ -222,6 +223,16 @@ def test_a_sort_and_a_hidden_name_cover_the_tasks_of_all_collectors(town):
         found = house.service.task_sorting.first(wanted, slowest)
         assert [each.uuid for each in found] == ["unwritten", "slow"]
         assert house.service.task_reports.count(wanted).count == 3
+
+
+def test_only_the_members_of_a_group_of_failures_are_read_with_their_values(town):
+    listening, _ = collector(town)
+    failures = [task(n, state="FAILURE", exception=f"E{n}()", args=f"({n},)") for n in range(3)]
+    listening.service.telemetry.history.writer.write(failures, WALL_S)
+    reports = listening.service.task_reports
+    page = spy(reports, "page")
+    assert list(reports.matching(TaskFilter(failure=failure_id(failures[1])))) == [failures[1]]
+    assert all(call.args[0].is_brief for call in page.call_args_list)
 
 
 def test_a_long_selection_takes_few_searches(town, monkeypatch):

@@ -7,7 +7,7 @@ from uuid import UUID
 
 import pytest
 
-from cyme.monitoring.history import hints, search
+from cyme.monitoring.history import connections, hints, search
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter
 from cyme.monitoring.listing.hints import Hint
 from tests.monitoring.history.tasks import NOW, task, writer
@@ -20,9 +20,12 @@ def steps(monkeypatch):
     """Return a function that returns about how many steps SQLite makes for some work."""
     taken = []
     monkeypatch.setattr(search, "NEWEST_ROWS", 5)
-    monkeypatch.setattr(
-        search, "_limit_time", lambda db, _: db.set_progress_handler(lambda: taken.append(1), 10)
-    )
+
+    def count_steps(db, _deadline):
+        db.set_progress_handler(lambda: taken.append(1), 10)
+
+    monkeypatch.setattr(connections, "limit_time", count_steps)
+    monkeypatch.setattr(search, "limit_time", count_steps)
 
     def count(work, *arguments):
         taken.clear()
