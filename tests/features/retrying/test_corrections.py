@@ -1,6 +1,7 @@
 """A retry and a correction share one path, on which a failure runs again only once."""
 
 import json
+from unittest.mock import call
 
 import gevent
 import pytest
@@ -18,13 +19,14 @@ from cyme.features.retrying.rules import RerunOptions
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import CallShape, KeptChord, KeptDetails
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import note_late
 from cyme.text.arguments import Unmasked
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
 from cyme.values import replace
 from tests.controller.house import BROKER
-from tests.doubles import spy
+from tests.doubles import spy, stub
 from tests.rules.workflows.tasks import IN_CHORD
 from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
@@ -124,16 +126,11 @@ def test_a_retry_offers_to_send_a_task_anew_and_does_it_only_when_asked(house):
 
 
 def test_a_retry_does_not_list_the_workers_for_each_task(house):
-    def lists_of_workers():
-        surveyed.reset_mock()
-        retry_all(house, RerunOptions())
-        return surveyed.call_count
-
+    failed = [TaskSighting(uuid=it, name="pay", app="shop", state="FAILURE") for it in "bcde"]
+    stub(house.service.task_reports, "matching", return_value=failed)
     surveyed = spy(house.service.running_workers, "surveyed")
-    for_one = lists_of_workers()
-    for uuid in "bcd":
-        fail(house, uuid)
-    assert lists_of_workers() == for_one
+    assert retry_all(house, RerunOptions()).matched == len(failed)
+    assert surveyed.call_args_list.count(call("shop")) == 1
 
 
 def test_no_finding_advises_sending_a_lost_task_that_was_sent_anew(house):
