@@ -1,6 +1,7 @@
 """A retry and a correction share one path, on which a failure runs again only once."""
 
 import json
+from unittest.mock import call
 
 import gevent
 import pytest
@@ -18,12 +19,14 @@ from cyme.features.retrying.rules import RerunOptions
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import CallShape, KeptChord, KeptDetails
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import note_late
 from cyme.text.arguments import Unmasked
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
 from cyme.values import replace
 from tests.controller.house import BROKER
+from tests.doubles import spy, stub
 from tests.rules.workflows.tasks import IN_CHORD
 from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
@@ -120,6 +123,14 @@ def test_a_retry_offers_to_send_a_task_anew_and_does_it_only_when_asked(house):
     assert (request.queue, done.sent, [it.uuid for it in done.tasks]) == ("orders", 1, ["a"])
     assert "such as starred: kwargs: must have the value of card" in done.reason
     assert open_failures(house) == ["starred"]
+
+
+def test_a_retry_does_not_list_the_workers_for_each_task(house):
+    failed = [TaskSighting(uuid=it, name="pay", app="shop", state="FAILURE") for it in "bcde"]
+    stub(house.service.task_reports, "matching", return_value=failed)
+    surveyed = spy(house.service.running_workers, "surveyed")
+    assert retry_all(house, RerunOptions()).matched == len(failed)
+    assert surveyed.call_args_list.count(call("shop")) == 1
 
 
 def test_no_finding_advises_sending_a_lost_task_that_was_sent_anew(house):
