@@ -35,8 +35,9 @@ _PREFIX = re.compile(r"(/[\w~-][\w.~-]*)*", re.ASCII)
 STYLES = "css/page.css"
 _IMPORT = re.compile(rb'^@import "([\w-]+\.css)";$', re.MULTILINE)
 
-#: A block comment on lines of its own. Styles and scripts are served without these.
-_COMMENT = re.compile(rb"^ */\*(?:[^*]|\*(?!/))*\*/$", re.MULTILINE)
+#: A block comment on lines of its own. Styles and scripts are served without these. A search finds
+#: a newline many times faster than ``^``.
+_COMMENT = re.compile(rb"\n */\*(?:[^*]++|\*(?!/))*+\*/$", re.MULTILINE)
 
 #: Only files with these suffixes are served.
 _TYPES = {
@@ -82,7 +83,8 @@ class PageFile:
 
 def _served(path: Path) -> bytes:
     """Return a file without its block comments. Its lines keep their numbers."""
-    return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), path.read_bytes())
+    lines = b"\n" + path.read_bytes()
+    return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), lines)[1:]
 
 
 @functools.cache
