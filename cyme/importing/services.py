@@ -150,3 +150,11 @@ def value_of(
     if operator.endswith(("-", "=")) and not is_set:
         return expand(other, variables)
     return unknown(name) if value is None or (operator == ":?" and not value) else value
+
+
+def text_of(path: Path) -> str:
+    """Return the text of a file; empty if it cannot be read."""
+    try:
+        return Sources({}).text(path)
+    except Unreadable:
+        return ""

@@ -10,7 +10,8 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from cyme.cli.project.tree import Tree, text_of
+from cyme.cli.project.tree import Tree
+from cyme.importing.services import text_of
 from cyme.text import dockerfiles
 from cyme.text.stages import Stage, stage_of
 

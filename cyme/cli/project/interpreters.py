@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -14,9 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.project.table import is_version
-from cyme.cli.project.tree import text_of
-from cyme.importing.services import absolute
+from cyme.importing.services import absolute, text_of
 from cyme.values import replace
 
 _PROGRAM_S: Final = 30.0
@@ -66,6 +65,10 @@ class Interpreter:
             done = subprocess.run(command, capture_output=True, timeout=_PROGRAM_S, check=False)  # noqa: S603 - the user's interpreter
             return done.returncode != 0
         return False
+
+
+def is_version(python: str) -> bool:
+    return re.fullmatch(r"3\.\d+(\.\d+)?", python) is not None
 
 
 def find_python(

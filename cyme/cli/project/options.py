@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.project.table import FILE, is_version, read_table
+from cyme.cli.project.interpreters import is_version
+from cyme.cli.project.table import FILE, read_table
 from cyme.cli.project.workers import Workers
 from cyme.client.packing import Project, packed
 from cyme.client.workspaces import needs_workspace

@@ -11,9 +11,9 @@ from cyme.cli import environment
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.project.secret_files import has_secret
 from cyme.cli.project.table import FILE, has_table
-from cyme.cli.project.tree import text_of
 from cyme.cli.text.clean import one_line
 from cyme.client.omissions import lfs_pointers, uncompiled_translations
+from cyme.importing.services import text_of
 from cyme.text.words import counted, does, first_few, listed
 
 if TYPE_CHECKING:

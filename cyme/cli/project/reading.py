@@ -31,9 +31,10 @@ from cyme.cli.project.commands import (
     unread_commands,
 )
 from cyme.cli.project.modules import has_module
-from cyme.cli.project.tree import Tree, text_of
+from cyme.cli.project.tree import Tree
 from cyme.cli.project.workers import Workers, options_of, together, workers_of
 from cyme.importing.files import Format
+from cyme.importing.services import text_of
 from cyme.importing.workers import is_declarable
 from cyme.models.command_lines import WORKER
 from cyme.models.parameters.schemes import SAFE_BROKER_SCHEMES

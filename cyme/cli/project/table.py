@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_bytes
+from cyme.cli.project.interpreters import is_version
 from cyme.cli.project.stated_workers import stated_workers
 from cyme.text.decoding import decoded
 from cyme.text.durations import seconds_in
@@ -66,10 +67,6 @@ def _python(value: object) -> str:
     if not isinstance(value, str) or not (is_version(value) or "/" in value):
         raise TypeError('a version in quotes, such as "3.12", or the path of an interpreter')
     return value
-
-
-def is_version(python: str) -> bool:
-    return re.fullmatch(r"3\.\d+(\.\d+)?", python) is not None
 
 
 _KEYS: Final[Mapping[str, Callable[[object], object]]] = {

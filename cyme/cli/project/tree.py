@@ -13,7 +13,7 @@ from typing import Final
 
 from cyme.cli.dev.saves import files_in
 from cyme.client.packing import checkout_files
-from cyme.importing.services import FILE_BYTES_MAX, Sources, Unreadable
+from cyme.importing.services import FILE_BYTES_MAX, text_of
 
 _HEAD_BYTES: Final = 4096
 _WORDS: Final = (b"celery", b"broker", b"worker_main")
@@ -58,13 +58,6 @@ def search(root: Path, names: Iterable[str] | None = None) -> Tree:
     kept = [each for each in every if not _NEVER_READ.search(each)]
     texts = {each: text_of(root / each) for each in kept if _is_relevant(f"{root}/{each}")}
     return Tree(root, kept, texts)
-
-
-def text_of(path: Path) -> str:
-    try:
-        return Sources({}).text(path)
-    except Unreadable:
-        return ""
 
 
 def _files_of(root: Path) -> Iterator[str]:

@@ -14,8 +14,8 @@ from packaging.utils import canonicalize_name
 
 from cyme.cli.project.installs import Install, Tool, installs_in
 from cyme.cli.project.reading import Reading
-from cyme.cli.project.tree import text_of
 from cyme.client.replies.releases import BundleInfo
+from cyme.importing.services import text_of
 from cyme.text.words import first_few
 
 _LOCKS: Final = {"uv.lock": Tool.UV, "poetry.lock": Tool.POETRY, "Pipfile.lock": Tool.PIPENV}
