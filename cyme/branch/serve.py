@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import mimetypes
 import os
 import shutil
 import sys
@@ -116,6 +117,7 @@ def _tune_interpreter() -> None:
     gc.set_threshold(GC_THRESHOLD)
     gc.enable()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    mimetypes.knownfiles.clear()  # falcon would read and keep them, and the page has its own types
 
 
 def _start(

@@ -56,7 +56,7 @@ class Starts:
         self._cli = cli
         self._monkeypatch = monkeypatch
         self._moments = count(1)
-        monkeypatch.setattr(os, "execve", lambda _path, _words, variables: self._run(variables))
+        monkeypatch.setattr("cyme.cli.main.become_watch", lambda _, variables: self._run(variables))
         monkeypatch.setattr(ApplicationLoader, "_ask", lambda *_: self._load())
 
     def __call__(self, line, workdir="41"):

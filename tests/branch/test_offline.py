@@ -20,7 +20,7 @@ from cyme.branch.directory import (
 from cyme.branch.in_process import InProcess
 from cyme.branch.offline import open_directory
 from cyme.brokers.embedded.broker import EmbeddedBroker
-from cyme.cli.main import run
+from cyme.cli.root import run
 from cyme.client import Client, NotFound, NotSupported, Timeout, Unavailable
 from cyme.client.messages import Deadline, Request
 from cyme.errors import DatabaseUnusable, DirectoryUnusable

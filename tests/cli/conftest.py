@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from cyme.cli import waiting
-from cyme.cli.main import run
+from cyme.cli.root import run
 from cyme.http.server import HttpServer
 from cyme.models.status import InstanceState, InstanceStatus
 from tests.api.branch import BRANCH_ID, OPERATOR, FakeBranch

@@ -86,7 +86,7 @@ def commands(group=root, words=()):
 def scene(branch, url, cli, monkeypatch, tmp_path):
     """Two apps, of which shop has objects of most types."""
     monkeypatch.setenv("CYME_TOKEN", "cyme_a_admin")
-    monkeypatch.setattr("os.execve", lambda *_: None)
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *_: None)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"http://127.0.0.1:1/")))
     branch.members.change("branch2", state=BranchState.LEFT)
     for path in ("/shop/", "/blog/", "/shop/queues/orders/",
@@ -113,7 +113,7 @@ def test_the_tables_have_every_command():
 def test_the_app_option_chooses_the_app(name, scene, cli, monkeypatch):
     requests, ask = [], Calls.ask
     monkeypatch.setattr(Calls, "ask", lambda *a, **k: requests.append((a, k)) or ask(*a, **k))
-    monkeypatch.setattr("os.execve", lambda *a: requests.append(a))
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *a: requests.append(a))
     other, own = (cli(f"{name} -a {app} {ARGUMENTS[name]}", code=None) for app in ("ghost", "shop"))
     assert "ghost" in repr(requests) or other != own
     assert "no effect" not in other.err + own.err

@@ -30,7 +30,7 @@ def test_every_command_has_a_help(name, cli):
 def test_the_overview_loads_no_command_and_nothing_heavy():
     loaded = python(
         "import sys; sys.argv = ['cyme', '--help']\n"
-        "from cyme.cli.main import run\n"
+        "from cyme.cli.root import run\n"
         "assert run(['--help']) == 0\n"
         "print('LOADED', *sorted(sys.modules))"
     ).split("LOADED")[1]
@@ -43,7 +43,7 @@ def test_the_overview_loads_no_command_and_nothing_heavy():
 def test_a_read_loads_nothing_heavy():
     loaded = python(
         "import sys\n"
-        "from cyme.cli.main import run\n"
+        "from cyme.cli.root import run\n"
         "run(['--url', 'http://127.0.0.1:1', 'get', 'instances'])\n"
         "print(*sorted(sys.modules))"
     )
@@ -86,7 +86,7 @@ def test_completes_commands_without_loading_them():
     completions = python(
         "import os, sys\n"
         "os.environ.update(COMP_WORDS='cyme res', COMP_CWORD='1', _CYME_COMPLETE='bash_complete')\n"
-        "from cyme.cli.main import run\n"
+        "from cyme.cli.root import run\n"
         "run([])\n"
         "assert not [name for name in sys.modules if name.startswith('cyme.cli.commands.')]"
     )

@@ -27,10 +27,10 @@ PLAIN = WorkerProfile(
 
 @pytest.fixture
 def started(monkeypatch):
-    """Return the arguments and the environment of each program that replaced the command."""
+    """Return the options and the variables of each watch that a command has become."""
     calls = []
     monkeypatch.delenv("CELERY_BROKER_URL", raising=False)
-    monkeypatch.setattr(os, "execve", lambda _program, *rest: calls.append(rest))
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *given: calls.append(given))
     return calls
 
 
@@ -42,14 +42,13 @@ def watching(branch):
     return branch
 
 
-def test_the_password_is_in_no_argument_and_a_new_one_keeps_the_history(cli, started, monkeypatch):
+def test_a_new_password_keeps_the_history(cli, started, monkeypatch):
     cli("watch redis://:first-secret@127.0.0.1:1/0 --port 5555 -- --require-token")
     monkeypatch.setenv("CELERY_BROKER_URL", "redis://:second-secret@127.0.0.1:1/0")
     cli("watch")
     cli("watch redis://127.0.0.1:1/1")
     (arguments, first), (_, second), (_, other) = started
-    assert arguments[-2:] == ["--watch", "--require-token"]
-    assert "secret" not in " ".join(arguments)
+    assert arguments == ["--require-token"]
     assert ("second-secret" in second["CYME_BROKER"], first["CYME_ADDRESS"]) == (True, ":5555")
     for name in ("CYME_INSTANCE_DIR", "CYME_CLUSTER"):
         assert first[name] == second[name] != other[name]

@@ -1,7 +1,7 @@
 """``cyme import`` writes what ``cyme apply`` reads, and overwrites nothing unasked."""
 
 from cyme.cli.files import read_variables
-from cyme.cli.main import run
+from cyme.cli.root import run
 from cyme.client import fleet
 
 

@@ -5,7 +5,7 @@ import json
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 
-from cyme.cli.main import run
+from cyme.cli.root import run
 
 
 @dataclass(frozen=True)

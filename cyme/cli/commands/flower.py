@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import sys
-
 import click
 
-from cyme.cli import environment
+from cyme.cli import environment, main
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.start import watch_environment
 from cyme.cli.given import given_in
@@ -55,7 +52,4 @@ def flower(ctx: click.Context) -> None:
     if app := given.app or environment.variable("CYME_APP"):
         inherited.setdefault("CYME_WATCH_NAME", app)
     given.warn_of_unread()
-    variables = watch_environment(before, ctx.args, inherited)
-    # The new program replaces this one, so the passwords leave the process list.
-    arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch"]
-    os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
+    main.become_watch([], watch_environment(before, ctx.args, inherited))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode
@@ -11,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 import click
 
 from cyme.brokers.keys import broker_key
-from cyme.cli import environment
+from cyme.cli import environment, main
 from cyme.cli.commands.dev import check_worker_command
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import PROTECTING
@@ -133,10 +132,7 @@ def watch(
         variables["CYME_URL_PREFIX"] = url_prefix
     session.given.warn_of_unread()
     _warn_of_flower(session)
-    # The new program replaces this one, so a password leaves the process list. -P keeps a module in
-    # the current directory, such as a project's celery.py, from shadowing a library.
-    arguments = [sys.executable, "-P", "-m", "cyme.branch", "--watch", *words[len(given) :]]
-    os.execve(sys.executable, arguments, variables)  # noqa: S606 - this interpreter
+    main.become_watch(list(words[len(given) :]), variables)
 
 
 def _with_fleet_file(path: str | None, *, prunes: bool) -> dict[str, str]:

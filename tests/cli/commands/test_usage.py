@@ -54,7 +54,7 @@ wait task unknown | The app of the task unknown is not known
 @pytest.mark.parametrize("line", REFUSED.strip().splitlines())
 def test_a_line_that_is_unclear_is_refused(cli, monkeypatch, line):
     monkeypatch.delenv("CELERY_BROKER_URL", raising=False)
-    monkeypatch.setattr("os.execve", lambda *_: None)
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *_: None)
     words, refusal = line.split(" | ")
     ran = cli(words, code=Exit.USAGE)
     assert refusal in ran.err
@@ -77,7 +77,7 @@ def test_an_alert_target_without_a_url_is_refused(cli, monkeypatch, text):
     ],
 )
 def test_windows_is_sent_to_wsl_for_what_runs_a_branch(cli, monkeypatch, module, words, name):
-    monkeypatch.setattr("os.execve", lambda *_: None)
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *_: None)
     monkeypatch.setattr(f"cyme.cli.{module}.IS_WINDOWS", True)
     refusal = cli(words, code=Exit.USAGE).err
     assert name in refusal

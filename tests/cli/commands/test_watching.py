@@ -1,7 +1,5 @@
 """What ``cyme watch`` hands to its branch, and which watches share a history."""
 
-import os
-
 import pytest
 
 BROKER = "rediss://127.0.0.1:1/0"
@@ -12,7 +10,7 @@ def watch(cli, monkeypatch):
     """Return a function that gives the arguments and the variables of the branch for a line."""
     calls = []
     monkeypatch.setenv("CELERY_BROKER_URL", BROKER)
-    monkeypatch.setattr(os, "execve", lambda _program, *rest: calls.append(rest))
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda *given: calls.append(given))
 
     def watch(words):
         cli(f"watch {words}")

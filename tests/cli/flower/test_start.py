@@ -24,22 +24,13 @@ def start(cli, monkeypatch, tmp_path):
         monkeypatch.delenv(name)
     monkeypatch.setenv("CYME_WATCH_PYTHON", sys.executable)
     monkeypatch.chdir(tmp_path)
-    execve = os.execve
-
-    def record(program, arguments, environ):
-        if "--watch" not in arguments:  # gevent starts the reader of the configuration with it
-            execve(program, arguments, environ)
-        calls.append((arguments, environ))
-
-    monkeypatch.setattr(os, "execve", record)
+    monkeypatch.setattr("cyme.cli.main.become_watch", lambda _, environ: calls.append(environ))
 
     def run(line, **variables):
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
         notes = cli(line).err
-        arguments, environ = calls.pop()
-        assert "secret" not in " ".join(arguments)
-        return load({}, environ, here=tmp_path).settings, notes
+        return load({}, calls.pop(), here=tmp_path).settings, notes
 
     return run
 
