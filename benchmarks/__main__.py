@@ -23,10 +23,11 @@ from benchmarks.replay.command import replay
 from benchmarks.report import Report, comparison, made_with, table
 from benchmarks.reviews import reviews
 from benchmarks.run import BenchmarkFailed, Run
+from benchmarks.sizes.command import sizes
 from benchmarks.verdicts.command import verdicts
 
 NAMED = {question.__name__: (question, bars) for question, bars in QUESTIONS.items()}
-ALONE = {command.name: command for command in (day, verdicts, deploys, changes, replay, reviews)}
+ALONE = {each.name: each for each in (day, verdicts, deploys, changes, replay, reviews, sizes)}
 
 
 class Commands(click.Group):
@@ -64,7 +65,8 @@ def run(names: tuple[str, ...], *, quick: bool, path: Path | None, broker: str) 
     """Answer the questions NAMES, or all of them.
 
     Give a broker that is used for nothing else: queues of the workers are left on it.
-    'day', 'verdicts', 'deploys', 'changes', 'replay' and 'reviews' run alone: see 'run day --help'.
+    'day', 'verdicts', 'deploys', 'changes', 'replay', 'reviews' and 'sizes' run alone: see
+    'run day --help'.
     """
     console = Console()
     report = Report(made_with(broker, quick=quick))

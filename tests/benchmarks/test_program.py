@@ -42,6 +42,7 @@ def test_lists_every_question():
         "changes",
         "replay",
         "reviews",
+        "sizes",
     ]
     assert all(line.endswith("?") for line in lines)
 
