@@ -52,3 +52,10 @@ def test_a_receipt_that_cannot_be_hidden_gets_no_copy(shop, worker):
     worker.points.identity = ""
     shop.receive("a")
     assert receipts_of(worker, "a") == [(True, None)]
+
+
+def test_a_receipt_that_still_waits_in_the_outbox_gets_no_copy(shop, worker):
+    worker.points.identity = "of an outbox"
+    worker.events.cyme_timing.reveal = lambda *event: event == ("task-received", "a")
+    shop.receive("a")
+    assert len(receipts_of(worker, "a")) == 1

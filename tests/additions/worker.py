@@ -24,6 +24,7 @@ from kombu.transport import pyamqp
 
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.life import happenings
+from cyme.inside.worker.outbox.addition import Timing
 from tests.doubles import double, stub
 
 
@@ -118,6 +119,7 @@ class Events:
 
     def __init__(self, connection):
         self.connection, self.mutex, self.sent = connection, threading.Lock(), []
+        self.cyme_timing = double(Timing, reveal=lambda *_: False)  # no event waits
 
     def send(self, kind, **fields):
         self.sent.append((kind, fields))

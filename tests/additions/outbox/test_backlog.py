@@ -121,3 +121,17 @@ def test_a_huge_event_keeps_the_beginning_and_the_end_of_its_texts(character):
 def test_an_event_that_cannot_be_shortened_is_refused():
     with pytest.raises(ValueError, match="an event of"):
         item_of({"type": "shop-report", "rows": bytes(EVENT_BYTES_MAX)})
+
+
+def test_an_item_that_the_broker_may_have_is_not_amended():
+    backlog = Backlog(10 * SIZE, successes_first)
+    items = [item("task-received", task_id) for task_id in "abc"]
+    for each in items:
+        backlog.add(each)
+    backlog.begin(items[:2])
+    backlog.begin(items[:1])  # the second try has a smaller batch
+    amended = [backlog.amend("task-received", task_id, lambda _: "new") for task_id in "abc"]
+    assert (amended, [each.content for each in backlog]) == (
+        [False, False, True],
+        [None, None, "new"],
+    )

@@ -288,3 +288,15 @@ def test_a_message_that_cannot_run_has_only_the_events_of_a_plain_worker(scene, 
     [(_, events)] = scene.received()
     types = [(each["type"], each.get("cyme_type")) for each in events]
     assert types == [("cyme-private", "task-received"), ("task-failed", None)]
+
+
+def test_a_hidden_event_is_revealed_only_while_it_waits(scene, worker):
+    scene.start()
+    reveal = worker.consumer.event_dispatcher.cyme_timing.reveal
+    for uuid in "ab":
+        scene.send("task-received", uuid=uuid, cyme_type="task-received")
+    scene.send("task-started", uuid="a")
+    assert [reveal("task-received", uuid) for uuid in "aac"] == [True, False, False]
+    sent = [(event["uuid"], event["type"]) for _, body in scene.received() for event in body]
+    assert sent == [("a", "task-received"), ("b", "cyme-private"), ("a", "task-started")]
+    assert not reveal("task-received", "b")

@@ -2,7 +2,8 @@
 
 Flower counts a task as prefetched from its receipt until that worker starts it. A parked task may
 start on any worker, or never. So at first only Cyme gets the event. The others get a copy from the
-worker that starts or discards the task, and to them a line is a part of the queue.
+worker that starts or discards the task, and to them a line is a part of the queue. A busy worker
+often still has the first event then, and shows that one in place of a copy.
 
 A task with an ETA is shown at once, because it may stay in the worker for days. So is a task whose
 limit begins after its receipt. A header tells the next worker who knows of a parked task.
@@ -39,7 +40,8 @@ def on_received(points: Points, request: Any, fields: dict[str, Any]) -> None:
 
 def show(request: Any, _fields: object = None) -> None:
     """Send the receipt of a task that will not wait again, if other monitors lack it."""
-    if fields := vars(request).pop("cyme_unshown", None):
+    fields = vars(request).pop("cyme_unshown", None)
+    if fields and not request.eventer.cyme_timing.reveal(_RECEIVED, request.id):
         public = {name: each for name, each in fields.items() if name != "cyme_type"}
         request.eventer.send(_RECEIVED, **{**public, RECEIPT_FIELD: COPIED_RECEIPT})
 

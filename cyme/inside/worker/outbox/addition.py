@@ -28,7 +28,7 @@ from cyme.inside.worker.life.happenings import Happening
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
-from cyme.inside.worker.outbox.events import EVENTS_BYTES_MAX, item_of, successes_first
+from cyme.inside.worker.outbox.events import EVENTS_BYTES_MAX, item_of, revealed, successes_first
 from cyme.inside.worker.outbox.outbox import Outbox, outbox_of
 from cyme.inside.worker.outbox.sender import Route, Sender
 from cyme.inside.worker.spool import EventSpool
@@ -185,6 +185,11 @@ class Timing:
             senders[0].yield_to(item, START_EVENT_WAIT_S)
         elif self._can_tasks_block and not is_busy:
             senders[0].wait_for(item, START_EVENT_WAIT_S)
+
+    def reveal(self, kind: str, task_id: str) -> bool:
+        """Let other monitors see a hidden event that still waits; return whether it did wait."""
+        # Only the last sender can reach them.
+        return self._outbox.events[-1].amend(kind, task_id, revealed)
 
     def _delay_s(self, kind: str, *, is_busy: bool) -> float:
         if self._has_greenlets and kind == "task-started":

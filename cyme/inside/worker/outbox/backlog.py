@@ -72,6 +72,7 @@ class Backlog:
         self._items: dict[int, Item] = {}
         #: The items that the broker may have already.
         self._under_way: set[int] = set()
+        self._last_begun = -1
 
     def __bool__(self) -> bool:
         return bool(self._items)
@@ -98,6 +99,23 @@ class Backlog:
     def begin(self, batch: list[Item]) -> None:
         """Note the items that are being sent, which do not give way."""
         self._under_way = {item.number for item in batch}
+        self._last_begun = max([self._last_begun, *self._under_way])
+
+    def amend(self, kind: str, task_id: str, change: Callable[[Any], Any]) -> bool:
+        """Change the content of a task's latest item, unless the broker may have it already.
+
+        ``change`` returns a content that is no larger, or None. Returns whether it has changed.
+        """
+        for item in reversed(list(self._items.values())):
+            if item.number <= self._last_begun:
+                break
+            if item.task_id == task_id and item.kind == kind:
+                content = change(item.content)
+                if content is None or not self.has(item):
+                    break
+                self._items[item.number] = item._replace(content=content)
+                return True
+        return False
 
     def remove(self, item: Item) -> bool:
         """Remove an item, and return whether it was there."""

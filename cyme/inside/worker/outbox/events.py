@@ -32,10 +32,19 @@ def item_of(event: dict[str, Any]) -> Item:
         data = pickle.dumps(with_short_texts(event, SHORTENED_CHARS))
     if len(data) > EVENT_BYTES_MAX:
         raise ValueError(f"an event of {len(data)} bytes")
+    return new_item(event["type"], str(event.get("uuid", "")), _copy_of(data), len(data))
+
+
+def revealed(content: bytes) -> bytes | None:
+    """Return the content of an item without the mark that hides it; None if it has no such mark."""
+    event = pickle.loads(content)  # noqa: S301 - ``item_of`` has written it
+    return _copy_of(pickle.dumps(event)) if event.pop("cyme_type", None) else None
+
+
+def _copy_of(data: bytes) -> bytes:
     # ``pickle`` shrinks a large buffer in place. Kept as they are, such rests would fragment the
     # heap, and a full backlog would take more than twice its bound.
-    copy = memoryview(data).tobytes()
-    return new_item(event["type"], str(event.get("uuid", "")), copy, len(copy))
+    return memoryview(data).tobytes()
 
 
 def event_of(item: Item) -> dict[str, Any]:

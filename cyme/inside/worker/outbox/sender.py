@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from math import inf
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.life.happenings import Life
@@ -137,6 +137,11 @@ class Sender:
         """Remove an item that a later one makes needless, if it still waits."""
         with self._lock:
             self._backlog.remove(item)
+
+    def amend(self, kind: str, task_id: str, change: Callable[[Any], Any]) -> bool:
+        """As ``Backlog.amend``."""
+        with self._lock:
+            return self._backlog.amend(kind, task_id, change)
 
     def give_up(self, kind: str) -> None:
         """Count an item that could not even wait."""
