@@ -137,7 +137,8 @@ class Pods:
             return
         asked = set(command["destination"] or ())
         ticket = command["ticket"]
-        with self._together():
+        # Flower names an exchange. Redis must be asked for its queues, which a pipeline cannot do.
+        with nullcontext() if to["exchange"] else self._together():
             for number in range(self._fleet.live):
                 if (node := self._node(number)) in asked or not asked:
                     reply = {node: self._reply(command["method"], number)}

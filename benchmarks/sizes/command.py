@@ -74,7 +74,7 @@ def sizes(
     if browser and chromium is None:
         raise click.ClickException(f"{browser} is not installed. Name another in --browser.")
     flower_python = python_of_readers() if flower else None
-    console = Console(markup=False, highlight=False)
+    console = Console(highlight=False)
     console.print(
         "; ".join(map(" ".join, made_with(broker, quick=quick, checkout=checkout).items()))
     )

@@ -128,9 +128,12 @@ class BusyPods(Pods):
             self._root = self._root or uuid
         started = event("started")
         if kind == "failed" or chance.random() < FAILING_PART:
-            return [received, started, event("failed", **self._error())]
-        result = repr({"order": order, "state": "paid"})
-        return [received, started, event("succeeded", result=result, runtime=chance.random())]
+            ended = event("failed", **self._error())
+        else:
+            ended = event("succeeded", result=repr({"order": order}), runtime=chance.random())
+        if kind == "attached":
+            ended["cyme_usage"] = [chance.randrange(100_000), 80_000, 0]  # us, and KiB twice
+        return [received, started, ended]
 
     def _error(self) -> dict[str, str]:
         number = self._chance.randrange(self._shape.errors)
