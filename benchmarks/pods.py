@@ -135,7 +135,7 @@ class Pods:
     def _answer(self, command: dict[str, Any], _message: object) -> None:
         if not (to := command.get("reply_to")):
             return
-        asked = set(command["destination"] or ())
+        asked = set(command.get("destination") or ())
         ticket = command["ticket"]
         # Flower names an exchange. Redis must be asked for its queues, which a pipeline cannot do.
         with nullcontext() if to["exchange"] else self._together():

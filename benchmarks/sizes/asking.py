@@ -38,6 +38,7 @@ class Server:
     headers: dict[str, str] = field(default_factory=dict)
 
     def processor_s(self) -> float:
+        time.sleep(0.005)  # the clock of a running process lags until the next tick
         # This is Linux's number for the clock of a process. psutil counts only hundredths.
         return time.clock_gettime(~self.pid << 3 | 2)
 

@@ -75,9 +75,8 @@ def sizes(
         raise click.ClickException(f"{browser} is not installed. Name another in --browser.")
     flower_python = python_of_readers() if flower else None
     console = Console(highlight=False)
-    console.print(
-        "; ".join(map(" ".join, made_with(broker, quick=quick, checkout=checkout).items()))
-    )
+    conditions = made_with(broker, quick=quick, checkout=checkout)
+    click.echo("; ".join(map(" ".join, conditions.items())))
     costs = []
     for shape in (SMALL.drawn(seed), (QUICK if quick else LARGE).drawn(seed)):
         with TemporaryDirectory(prefix="cyme-sizes-") as directory:

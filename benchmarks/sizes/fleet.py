@@ -26,6 +26,8 @@ from benchmarks.replay.player import Due, publish
 #: An attached worker with 250 tasks a second sends so many in a batch.
 TASKS_A_BATCH = 25
 FAILING_PART = 0.05
+#: About so many workers run the tasks of one name.
+WORKERS_A_NAME = 10
 #: Tasks wait in this queue.
 QUEUE = "queue0"
 
@@ -113,7 +115,8 @@ class BusyPods(Pods):
 
         chance = self._chance
         order = next(self._orders)
-        name = chance.choice(self._names)
+        groups = max(1, self._shape.workers // WORKERS_A_NAME)
+        name = chance.choice(self._names[worker % groups :: groups])
         note = " ".join(chance.choices(_WORDS, k=self._shape.argument_words))
         kwargs = {"customer": f"c{order}@example.com", "note": note}
         call = {"name": name, "args": f"({order},)", "kwargs": repr(kwargs), "retries": 0}

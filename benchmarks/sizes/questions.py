@@ -14,17 +14,17 @@ from cyme.api.flower.site import FlowerSite
 from cyme.models.names import WATCHED_APP
 
 #: A route with one of these parameters would follow or wait.
-_AT_ONCE = {"follow": "follow=0", "timeout": "timeout=0"}
+_AT_ONCE = {"follow": "follow=0", "timeout": "timeout=0.1"}
 #: Each route with ``q`` also searches for one task, for nearly all, and for none.
 _SEARCHES = ("q=c77@example.com", "q=parcel", "q=nowhere")
 
 #: The queries of the routes that need one, or that do other work with one.
-_QUERIES = {
+QUERIES = {
     "/cluster/period/": ["since=3600"],
     "/cluster/performance/task/": [f"name={RARE}"],
     "/cluster/tasks/": ["", "limit=500", "sort=-runtime_s", "state=FAILURE"],
     "/cluster/why/": ["", f"subject={QUEUE}"],
-    "/queues/": ["", "details=1"],
+    "/{app}/verdict/": ["release=live"],
     "/{app}/wanted/": [f"queue={QUEUE}"],
     "/api/tasks": ["", "limit=100", "limit=100&search=c77@", "limit=100&sort_by=name"],
     "/api/workers": ["", "refresh=1", "status=1"],
@@ -65,7 +65,7 @@ def routes(description: Mapping[str, Any]) -> Iterator[str]:
         searches = _SEARCHES if "q" in names else ()
         # A workflow is found by any of its tasks.
         template = path.replace("workflows/{task}", "workflows/{member}")
-        for query in (*_QUERIES.get(path, [""]), *searches):
+        for query in (*QUERIES.get(path, [""]), *searches):
             yield _with_query(template, query, *at_once)
 
 
@@ -73,7 +73,7 @@ def flower_routes() -> Iterator[str]:
     """Yield the routes of Flower that only read."""
     for route in FlowerSite(MagicMock()).routes(MagicMock(), MagicMock()):
         if "get" in route.operations:
-            for query in _QUERIES.get(route.template, [""]):
+            for query in QUERIES.get(route.template, [""]):
                 yield _with_query(route.template, query)
 
 

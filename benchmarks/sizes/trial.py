@@ -28,6 +28,9 @@ STEP = 500
 WRITTEN_S = 1.0
 KINDS: tuple[Kind, ...] = ("plain", "attached")
 
+#: A program, a question, and the function that asks it and returns its trouble.
+Asked = tuple[str, str, Callable[[str], str]]
+
 
 class Trial:
     """Adds its figures to a run. ``costs`` has those of each question, by the program."""
@@ -102,8 +105,8 @@ class Trial:
     def ask(self, only: str, rounds: int, idle_s: float, chromium: str | None) -> None:
         """Ask each question that the pattern ``only`` matches."""
         with ExitStack() as stack:
-            asked = [("Cyme", f"nobody asks for {idle_s:g} s", partial(_sleep, idle_s))]
-            asked += self._requests()
+            idle = ("Cyme", f"nobody asks for {idle_s:g} s", partial(_sleep, idle_s))
+            asked: list[Asked] = [idle, *self._requests()]
             asked += [("Cyme", f"cyme {each}", self._command) for each in questions.COMMANDS]
             if chromium is not None:
                 load = stack.enter_context(browser(chromium, self._watch))
@@ -115,7 +118,7 @@ class Trial:
                     self.costs[program][question].append(cost)
         self._add_memory("after the questions")
 
-    def _requests(self) -> Iterator[tuple[str, str, Callable[[str], str]]]:
+    def _requests(self) -> Iterator[Asked]:
         watch = self._watch
         request = Request(f"{watch.url}/openapi.json", headers=watch.headers)
         with urlopen(request, timeout=TIMEOUT_S) as reply:
@@ -127,7 +130,7 @@ class Trial:
                 yield program, route, server.get
 
     def _command(self, line: str) -> str:
-        words = ("-m", "cyme.cli", "--state-dir", self._state, *line.split()[1:])
+        words = ("-m", "cyme.cli", "--state-dir", str(self._state), *line.split()[1:])
         code = self._run.spawn("commands", self._run.python, *words).wait(2 * TIMEOUT_S)
         return f"exit {code}" if code else ""
 
