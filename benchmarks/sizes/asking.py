@@ -23,6 +23,7 @@ QUIET_S = 0.4
 
 class Cost(NamedTuple):
     processor_s: float
+    clock_s: float
     stall_s: float
     peak_mib: float
     trouble: str  # such as the status of a refusal; empty if there is none
@@ -60,7 +61,7 @@ class Server:
                 return type(exc).__name__
         return "" if reply.status == HTTPStatus.OK else str(reply.status)
 
-    def cost_of(self, ask: Callable[[], str | None]) -> Cost:
+    def cost_of(self, ask: Callable[[], str]) -> Cost:
         is_answered = Event()
         waits_s = [0.0]
 
@@ -75,13 +76,15 @@ class Server:
         prober = Thread(target=probe)
         prober.start()
         before_s = self.processor_s()
+        asked_at = time.monotonic()
         try:
             trouble = ask()
+            clock_s = time.monotonic() - asked_at
             spent_s = self.processor_s() - before_s
         finally:
             is_answered.set()
             prober.join()
-        return Cost(spent_s, max(waits_s), self.mib("VmHWM"), trouble or "")
+        return Cost(spent_s, clock_s, max(waits_s), self.mib("VmHWM"), trouble)
 
 
 @contextmanager

@@ -123,7 +123,7 @@ def _flower_s(costs: Costs, question: str) -> float | None:
 
 
 def _questions(title: str, questions: Iterable[str], small: Costs, large: Costs) -> Table:
-    figures = ("small, ms", "large, ms", "Flower, ms", "stall, ms", "peak, MiB")
+    figures = ("small, ms", "large, ms", "Flower, ms", "clock, ms", "stall, ms", "peak, MiB")
     shown = Table("question", *figures, "trouble", title=title, title_justify="left")
     shown.columns[0].overflow = "fold"
     for question in questions:
@@ -132,6 +132,7 @@ def _questions(title: str, questions: Iterable[str], small: Costs, large: Costs)
             _time_s(small["Cyme"][question]),
             _time_s(rounds),
             _flower_s(large, question),
+            median(each.clock_s for each in rounds),
             max(each.stall_s for each in rounds),
         )
         shown.add_row(
