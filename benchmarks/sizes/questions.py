@@ -36,7 +36,7 @@ COMMANDS = (
     *(f"get {each}" for each in ("tasks", "failures", "workflows", "workers", "queues", "groups")),
     "describe task {task}",
     "describe queue {queue} -a {app}",
-    "peek {queue} -a {app}",
+    "peek {queue} --all -a {app}",
     "get tasks --state FAILURE --since 1d -o csv",
     "retry --state FAILURE --since 1d --dry-run",
     f"cancel --name {RARE} --dry-run",
