@@ -8,36 +8,51 @@ the arguments, the result, the exception or the URL, which have an index of thei
 from __future__ import annotations
 
 import json
-import re
 import sqlite3
-import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import cached_property, partial
-from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
+from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Kind
-from cyme.monitoring.history import schema, words
-from cyme.monitoring.history.columns import COLUMNS, DETAILS, packed_id, selected, sighting
+from cyme.monitoring.history import hints, schema, words
+from cyme.monitoring.history.columns import (
+    BRIEF_COLUMNS,
+    COLUMNS,
+    DETAILS,
+    packed_id,
+    selected,
+    sighting,
+)
+from cyme.monitoring.history.text_conditions import (
+    ID_FITS,
+    LIKE,
+    NAMES_FIT,
+    PUBLIC_FITS,
+    SHADOW_FITS,
+    WORKERS_FIT,
+    WORKERS_HAVE_NUMBER,
+    texts_fit,
+    values_of,
+)
 from cyme.monitoring.listing.filters import (
     COUNTED_MAX,
-    UUID_BEGINNING,
+    LIMIT_MAX,
     TaskCount,
     TaskFilter,
     bounds_of,
-    id_beginning,
     is_in_texts,
     is_number_in_arguments,
     is_on_worker,
 )
 from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
-from cyme.monitoring.values.matching import has_part, is_simple_text, key_and_value
+from cyme.monitoring.values.matching import has_part
 from cyme.monitoring.vitals import FIELDS, TaskSighting
-from cyme.monitoring.workflows import Ties, WorkflowTask
+from cyme.values import replace
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
 #: because it is slower.
@@ -51,7 +66,8 @@ SCANNED_AT_ONCE: Final = 20_000
 _STEPS: Final = 20_000
 
 #: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
-_FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
+_WITH_LABELS: Final = "CROSS JOIN labels ON labels.id = tasks.labels"
+_FROM: Final = f"FROM tasks {_WITH_LABELS}"
 _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
 
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
@@ -61,57 +77,11 @@ _RELATED: Final = {
     "due_after": f"position IN (SELECT task FROM due_times WHERE (task >> {ID_BITS}) - due > :due)",
 }
 
-_LIKE: Final = "LIKE :text ESCAPE '\\'"
-_NAMES_FIT: Final = f"name {_LIKE} OR queue {_LIKE}"
-_WORKERS_FIT: Final = f"(worker {_LIKE} OR labels.release {_LIKE})"
-_WORKERS_HAVE_NUMBER: Final = f"({_WORKERS_FIT} AND is_on_worker(:plain, worker, labels.release))"
-
-#: LIKE filters the rows first, because the exact tests are slow.
-_LOOSE: Final = "LIKE :loose ESCAPE '\\'"
-_TEXTS_MAY_FIT: Final = " OR ".join(
-    f"({each} IS NOT NULL AND (SELECT text FROM texts WHERE id = tasks.{each}) {_LOOSE})"
-    for each in ("exception", "url")
-)
-_MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_TEXTS_MAY_FIT}"
-
-#: A search without arguments finds any part of an exception or a URL, so it needs no words.
-_TEXTS_FIT: Final = f"""
-SELECT id FROM texts WHERE text {_LOOSE} AND (
-    (:text = :loose AND (NOT :is_number OR lower(' ' || text || ' ') GLOB :sure))
-    OR has_part(:plain, text)
-)
-"""
-_PUBLIC_FITS: Final = f"""position IN (
-    SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
-    UNION ALL SELECT position FROM tasks WHERE url IN ({_TEXTS_FIT})
-)"""
-
-#: A UUID is stored as bytes, and any other id as text. Each has its range in the index of ids.
-_ID_FITS: Final = """(
-    uuid = :uuid OR uuid BETWEEN :first_uuid AND :last_uuid OR uuid BETWEEN :first_id AND :last_id
-)"""
-_UUID_DIGITS: Final = 32
-
-#: A shadow name may differ for each task, so it is no label.
-_SHADOW_FITS: Final = f"""position IN (
-    SELECT position FROM tasks INDEXED BY tasks_by_shadow
-    WHERE shadow IS NOT NULL AND shadow {_LIKE}
-)"""
 _NAMES: Final = "(SELECT value FROM json_each(:name))"
 _WITH_SHADOWS: Final = f"SELECT position FROM tasks WHERE shadow IN {_NAMES}"
 _HAS_EITHER_NAME: Final = (
     f"position IN ({_WITH_SHADOWS} UNION SELECT position {_FROM_LABELS} WHERE name IN {_NAMES})"
 )
-
-#: SQL decides where it can, because each call of Python waits for its global lock. SQLite knows the
-#: cases of ASCII letters only.
-_HAS: Final = "lower(' ' || {} || ' ') GLOB :{}"
-_ERROR: Final = "(SELECT text FROM texts WHERE id = tasks.exception)"
-_URL: Final = "(SELECT text FROM texts WHERE id = tasks.url)"
-_IS_IN_TEXTS: Final = f"is_in_texts({_ERROR}, {_URL}, args, kwargs, result)"
-
-#: Digits between two of these are in no UUID and in no decimal.
-_NO_DIGIT: Final = "[^0-9a-f.-]"
 
 #: The fraction of a search's time that the reading of texts may take.
 _TEXTS_PART: Final = 0.7
@@ -151,44 +121,20 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             _limit_time(db, began + timeout_s * _TEXTS_PART)
             positions, is_in_time = finder.with_texts(positions)
             _limit_time(db, began + timeout_s)
+        columns = BRIEF_COLUMNS if wanted.is_brief else COLUMNS
         rows = db.execute(
-            f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
+            f"SELECT {columns} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
             (json.dumps(positions),),
         )
         return Matches([sighting(row) for row in rows], is_late=not is_in_time)
 
 
-def tied(
-    path: Path, ties: Ties, cursor: int, limit: int, timeout_s: float
-) -> list[tuple[int, WorkflowTask]]:
-    """Return the tasks of some ties after a position, the oldest first. Raises like ``search``."""
-    selects, ids = selects_of(ties)
-    # The + keeps SQLite from scanning all positions after the cursor.
-    positions = " UNION ".join(f"{select} AND +position > {cursor:d}" for select in selects)
+def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
+    """Return the time from which on ``count`` tasks match; 0 if fewer do. Raises like a search."""
     with reading(path, timeout_s) as db:
-        rows = db.execute(
-            f"SELECT {schema.WORKFLOW_COLUMNS} {_FROM}"
-            f" WHERE position IN ({positions} ORDER BY 1 LIMIT {limit:d}) ORDER BY position",
-            ids,
-        )
-        return [(row[0], schema.workflow_task(row)) for row in rows.fetchall()]
-
-
-def selects_of(ties: Ties) -> tuple[list[str], list[bytes | str]]:
-    """Return queries that together select the positions of some ties, and all their values."""
-    ids_by_column = {
-        "uuid": ties.uuids,
-        "root": ties.roots,
-        "in_group": ties.groups,
-        "outer_group": ties.groups,
-    }
-    selects = []
-    values: list[bytes | str] = []
-    for column, ids in ids_by_column.items():
-        selects.append(f"SELECT position FROM tasks WHERE {column} IN ({schema.LISTED_IDS})")
-        values.extend(schema.listed_ids(ids))
-    return selects, values
+        positions = _Search(db, wanted, count).positions()
+    return moment_at(positions[-1]) if len(positions) >= count else 0.0
 
 
 def counts(
@@ -224,65 +170,9 @@ def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
         yield db
 
 
-def _glob(text: str) -> str:
-    """Return a pattern that finds a text, but no number inside a longer number."""
-    before = "[^0-9]" if re.match("[0-9]", text[:1]) else ""
-    after = "[^0-9]" if re.match("[0-9]", text[-1:]) else ""
-    escaped = re.sub(r"[*?[]", r"[\g<0>]", text.lower())
-    return f"*{before}{escaped}{after}*"
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
-
-
-def _texts_fit(wanted: TaskFilter) -> str:
-    """Return the condition for the rows whose texts match a search of arguments."""
-    text = wanted.text or ""
-    if not is_simple_text(text) or key_and_value(text):
-        return f"(({_MAY_FIT}) AND {_IS_IN_TEXTS})"
-    surely = _HAS.format(words.WHOLE_TEXT, "sure")
-    has = _HAS.format(words.WHOLE_TEXT, "glob")
-    return f"(({_MAY_FIT}) AND {has} AND ({surely} OR {_IS_IN_TEXTS}))"
-
-
-def _values_of(wanted: TaskFilter) -> dict[str, object]:
-    """Return the values that the conditions name, apart from labels and times."""
-    text = wanted.text or ""
-    entry = key_and_value(text) if wanted.in_arguments else None
-    escaped = "%".join(map(_escaped, entry or [text]))
-    # LIKE knows the cases of ASCII letters only, so any other letter becomes a wildcard.
-    loose = "".join(each if each.isascii() else "_" for each in escaped)
-    loose = loose.replace("'", "%'")
-    is_number = text.isdecimal()
-    return {
-        "is_number": is_number,
-        "sure": f"*{_NO_DIGIT}{text}{_NO_DIGIT}*" if is_number else _glob(text),
-        "text": f"%{_escaped(text)}%",
-        "loose": f"%{loose}%",
-        "glob": _glob(text),
-        "due": 1000 * (wanted.due_after or 0),
-        "plain": wanted.text,
-        "uuid": packed_id(text),
-        "root": packed_id(wanted.root or ""),
-        "group": packed_id(wanted.group or ""),
-        **_ranges_of_ids(wanted),
-    }
-
-
-def _ranges_of_ids(wanted: TaskFilter) -> dict[str, bytes | str | None]:
-    """Return the bounds of the ids that begin with the text of a filter; None matches no id."""
-    beginning = id_beginning(wanted)
-    bounds: dict[str, bytes | str | None]
-    bounds = dict.fromkeys(("first_uuid", "last_uuid", "first_id", "last_id"))
-    digits = beginning.replace("-", "")
-    if UUID_BEGINNING.fullmatch(beginning) and len(digits) <= _UUID_DIGITS:
-        bounds["first_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "0"))
-        bounds["last_uuid"] = bytes.fromhex(digits.ljust(_UUID_DIGITS, "f"))
-    if beginning and wanted.is_wide:
-        bounds["first_id"] = beginning
-        bounds["last_id"] = beginning + chr(sys.maxunicode)
-    return bounds
+def _labels_for(condition: str) -> str:
+    """Return the join of the labels, which takes most of a scan's time, if it may be needed."""
+    return "" if condition == "true" else _WITH_LABELS
 
 
 class _Search:
@@ -294,7 +184,7 @@ class _Search:
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
-        self._values = _values_of(wanted)
+        self._values = values_of(wanted)
         has_labels: list[str] = []
         related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
         for name, choices in wanted.choices().items():
@@ -304,38 +194,52 @@ class _Search:
                 continue
             conditions = has_labels if FIELDS[name].kind is Kind.LABEL else related
             conditions.append(f"{selected(name)} IN (SELECT value FROM json_each(:{name}))")
+        is_no_success = wanted.states and TaskState.SUCCESS not in wanted.states
+        if is_no_success:
+            has_labels.append(schema.IS_NO_SUCCESS)  # SQLite uses that index only with these words
         if wanted.hidden:
             self._values["hidden"] = json.dumps(wanted.hidden)
             has_labels.append("name NOT IN (SELECT value FROM json_each(:hidden))")
-        self._has_labels = " AND ".join(has_labels) or "true"
         if wanted.has_gap:
             related.append(words.WITH_GAP)
+        #: Whether the index of labels reaches the tasks without reading many others.
+        self._is_rare = not related and bool(is_no_success or wanted.names or wanted.workers)
+        if wanted.hint and wanted.hint.texts:
+            has_texts, values = hints.may_have_texts(wanted.hint.texts)
+            self._values |= values
+            (has_labels if self._is_rare else related).append(has_texts)
+        elif wanted.hint and not wanted.text:
+            first, until = bounds_of(replace(wanted, cursor=None))  # the same for all pages
+            within = [*related, *has_labels, f"position >= {first:d}", f"position < {until:d}"]
+            rows = f"{_FROM_LABELS if self._is_rare else _FROM} WHERE {' AND '.join(within)}"
+            related.append(hints.is_among_first(db, wanted.hint, rows))
+        self._has_labels = " AND ".join(has_labels) or "true"
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
-        workers_fit = _WORKERS_HAVE_NUMBER if self._values["is_number"] else _WORKERS_FIT
+        workers_fit = WORKERS_HAVE_NUMBER if self._values["is_number"] else WORKERS_FIT
         has_no_worker = is_number_in_arguments(wanted)
-        self._labels_fit = f"({_NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
-        self._texts_fit = _texts_fit(wanted) if wanted.in_arguments else _PUBLIC_FITS
+        self._labels_fit = f"({NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
+        self._texts_fit = texts_fit(wanted) if wanted.in_arguments else PUBLIC_FITS
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR {_ID_FITS} OR shadow {_LIKE} OR {self._texts_fit}"
+        fits = f"{self._labels_fit} OR {ID_FITS} OR shadow {LIKE} OR {self._texts_fit}"
         if self._wanted.is_wide and self._wanted.in_arguments:
-            fits += f" OR {_PUBLIC_FITS}"
+            fits += f" OR {PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
 
     def positions(self) -> list[int]:
         """Return the newest tasks that match by their labels or their ids."""
         fits = self._chosen
         if self._wanted.text:
-            fits += f" AND ({self._labels_fit} OR {_ID_FITS})"
+            fits += f" AND ({self._labels_fit} OR {ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         row = self._db.execute(
             "SELECT position FROM tasks WHERE position < ? ORDER BY position DESC LIMIT 1 OFFSET ?",
-            (self._until, NEWEST_READ if self._wanted.text else NEWEST_ROWS),
+            (self._until, self._rows_to_scan()),
         ).fetchone()
         first = self._from if row is None else max(self._from, row[0])
         positions = self._newest(fits, first, self._until)
@@ -343,14 +247,25 @@ class _Search:
             positions += self._by_indexes(first, self._limit - len(positions))
         return positions
 
+    def _rows_to_scan(self) -> int:
+        """Return how many of the newest rows may be enough, so that the indexes are not needed."""
+        usual = NEWEST_READ if self._wanted.text else NEWEST_ROWS
+        if self._limit < LIMIT_MAX:
+            return usual
+        return 0 if self._is_rare else max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
+
     def with_texts(self, found: Sequence[int]) -> tuple[list[int], bool]:
         """Add the tasks whose texts match, and return whether there was time to read them all."""
         positions = sorted(found, reverse=True)
+        seen = set(found)
         try:
-            for source in (_SHADOW_FITS, *self._text_sources()):
+            for source in (SHADOW_FITS, *self._text_sources()):
                 first = positions[-1] + 1 if len(positions) >= self._limit else self._from
-                for some in self._matching_in(source, first):
-                    positions = sorted({*positions, *some}, reverse=True)[: self._limit]
+                for some in filter(None, self._matching_in(source, first)):
+                    positions += (each for each in some if each not in seen)
+                    seen.update(some)
+                    positions.sort(reverse=True)  # two sorted runs, which it merges quickly
+                    del positions[self._limit :]
         except sqlite3.OperationalError as exc:
             if exc.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
                 raise
@@ -360,18 +275,18 @@ class _Search:
     def _text_sources(self) -> list[words.Part | str]:
         """Return the parts of the index, and a condition for the rows that they lack."""
         if not self._wanted.in_arguments:
-            return [_PUBLIC_FITS]
+            return [PUBLIC_FITS]
         # Words are found inside longer ones anyway, so only digits at an edge need this.
         text = self._wanted.text or ""
         needs_parts = self._wanted.is_wide and (text[0].isdecimal() or text[-1].isdecimal())
-        parts = [_PUBLIC_FITS] if needs_parts else []
+        parts = [PUBLIC_FITS] if needs_parts else []
         if self._is_related or not words.has_fts5():
             return [*parts, words.HAS_TEXT]
         return [*words.parts(self._db), *parts, words.UNINDEXED]
 
     def _matching_in(self, source: words.Part | str, first: int) -> Iterator[list[int]]:
         """Yield the newest matches of a source, in portions, so that a timeout loses few."""
-        if source in (_PUBLIC_FITS, _SHADOW_FITS):
+        if source in (PUBLIC_FITS, SHADOW_FITS):
             yield self._newest(f"{source} AND {self._chosen}", first, self._until)
             return
         if isinstance(source, str):
@@ -395,7 +310,7 @@ class _Search:
     def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
         return self._positions_of(
             f"SELECT position FROM {table} CROSS JOIN tasks ON position = {table}.rowid"
-            f" CROSS JOIN labels ON labels.id = tasks.labels WHERE {table} MATCH :query"
+            f" {_labels_for(self._chosen)} WHERE {table} MATCH :query"
             f" AND {table}.rowid >= :first AND {table}.rowid < :until"
             f" AND {self._chosen} AND {self._texts_fit} ORDER BY {table}.rowid DESC LIMIT :limit",
             {"query": query, "first": first, "until": until},
@@ -416,64 +331,61 @@ class _Search:
             until = low
 
     def count(self) -> TaskCount:
-        if self._wanted.text:
+        if self._wanted.text and not self._are_labels_rarer():
             positions, is_whole = self.with_texts(self.positions())
             left_out = {each for (each,) in self._db.execute("SELECT id FROM left_out")}
             is_exact = is_whole and len(positions) < self._limit
             return TaskCount(len(set(positions) - left_out), is_exact)
-        where = f"{self._chosen} AND position >= :first AND position < :until"
-        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
-        # The index of labels reaches the tasks of a rare state without reading the others.
-        source = _FROM_LABELS if self._wanted.states and not self._is_related else _FROM
-        query = f"SELECT 1 {source} WHERE {where} AND position NOT IN left_out LIMIT :limit"
-        (matches,) = self._db.execute(f"SELECT count(*) FROM ({query})", values).fetchone()
+        fits, _ = self.conditions()
+        matches = self._counted(f"{fits} AND position NOT IN left_out")
         return TaskCount(matches, is_exact=matches < self._limit)
 
+    def _counted(self, fits: str) -> int:
+        # The index of labels reaches the tasks of a rare state without reading the others.
+        is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
+        source = _FROM_LABELS if is_by_labels else f"FROM tasks {_labels_for(self._chosen)}"
+        where = f"{fits} AND position >= :first AND position < :until"
+        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
+        return int(self._db.execute(query, values).fetchone()[0])
+
+    def _are_labels_rarer(self) -> bool:
+        """Return whether the labels select fewer tasks than the index of words does."""
+        if not (self._is_rare and self._wanted.in_arguments and words.has_fts5() and self._query):
+            return False
+        left = self._counted(self._has_labels)
+        if left >= self._limit:
+            return False
+        for table in (part.table for part in words.parts(self._db)):
+            query = f"SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {table} MATCH ? LIMIT ?)"
+            left -= self._db.execute(query, (self._query, left)).fetchone()[0]
+        return left == 0
+
     def _by_indexes(self, until: int, limit: int) -> list[int]:
-        """Return the newest matching tasks before a position, merged from several indexes."""
-        newest: list[int] = []  # a heap, so that the oldest is evicted first
-        seen: set[int] = set()
-        for latest, column, value in sorted(self._sources(until), reverse=True):
-            first = newest[0] + 1 if len(newest) >= limit else self._from
-            if latest < first:
-                break  # the remaining sources have only older tasks
-            fits = "true" if column == "labels" else self._has_labels
-            self._values["value"] = value
-            for position in self._newest(f"tasks.{column} = :value AND {fits}", first, until):
-                if position in seen:
-                    continue
-                seen.add(position)
-                if len(newest) < limit:
-                    heappush(newest, position)
-                elif position > newest[0]:
-                    heapreplace(newest, position)
-        return sorted(newest, reverse=True)
-
-    def _sources(self, until: int) -> Iterator[tuple[int, str, int]]:
-        """Yield ``(latest, column, value)`` for each indexed value that matching tasks have.
-
-        ``latest`` is the position of the latest such task before ``until``.
-        """
+        """Return the newest tasks before a position that match by their labels or their ids."""
+        bounds: dict[str, object] = {"first": self._from, "until": until}
         fits = self._labels_fit if self._wanted.text else "true"
+        # SQLite leaves the tasks of a set of labels at the first one that is too old for the limit.
+        positions = self._positions_of(
+            f"SELECT position {_FROM_LABELS} WHERE {self._has_labels} AND {fits}"
+            " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
+            bounds,
+        )
         if self._wanted.text:
             # The + keeps SQLite from scanning the positions instead of the ids.
-            yield from self._db.execute(
-                f"SELECT position, 'position', position {_FROM} WHERE {_ID_FITS}"
-                f" AND {self._has_labels} AND +position < :until"
+            positions += self._positions_of(
+                f"SELECT position {_FROM} WHERE {ID_FITS} AND {self._has_labels}"
+                " AND +position >= :first AND +position < :until"
                 " ORDER BY +position DESC LIMIT :limit",
-                {**self._values, "until": until, "limit": self._limit},
+                bounds,
             )
-        yield from self._db.execute(
-            "SELECT latest, 'labels', id FROM (SELECT id, (SELECT position FROM tasks WHERE"
-            " tasks.labels = labels.id AND position < :until ORDER BY position DESC LIMIT 1)"
-            f" AS latest FROM labels WHERE {self._has_labels} AND {fits}) WHERE latest >= :first",
-            {**self._values, "first": self._from, "until": until},
-        )
+        return sorted(set(positions), reverse=True)[:limit]
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
+        source = f"FROM tasks {_labels_for(where)}"
         return self._positions_of(
-            f"SELECT position {_FROM} WHERE {where} AND position >= :first AND position < :until"
+            f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",
             {"first": first, "until": until},
         )

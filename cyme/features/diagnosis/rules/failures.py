@@ -7,7 +7,8 @@ when the errors have stopped, so many of them stay a finding for a while.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
 from cyme.features.diagnosis.rules.case import LASTING_S, MINUTE_S, keeps_failures, running_again
@@ -34,7 +35,9 @@ from cyme.monitoring.accounts.evidence import (
     with_clean_prior,
 )
 from cyme.monitoring.accounts.kinds import LOST, REJECTED
+from cyme.monitoring.accounts.periods import failures_in
 from cyme.monitoring.accounts.record import Kind
+from cyme.monitoring.accounts.samples import Sides
 from cyme.monitoring.outcomes import FAILED
 from cyme.text.words import counted, duration, listed
 from cyme.values import replace
@@ -57,31 +60,36 @@ _OF_PROCESS: Final = re.compile(
 
 
 def failing_tasks(facts: Facts) -> Iterator[Finding]:
-    others = []
-    for name in facts.names:
+    others = set()
+    for name in facts.each_name():
         if finding := next(_findings(facts, name), None):
             yield finding
         else:
-            others.append(name)
+            others.add(name.name)
     yield from _left_behind(facts, others)
 
 
 def doubts_about_releases(facts: Facts) -> Iterator[Fallback]:
     """Yield a note on each new error of a release that has come again, and is no finding yet."""
-    for name in facts.names:
+    for name in facts.each_name():
         kinds = name.errors.kinds.values()
         sides = name.deployed
-        recent = {each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S}
-        if sides and sides.release in recent:
+        recent = (each.first_release for each in kinds if facts.age(each.last_at) < LATELY_S)
+        if sides and sides.release in recent and _has_come_again(name, sides):
             for severity, samples in compare([name.errors], sides, facts.now):
                 is_open = samples.is_new and severity in {Severity.OPEN, Severity.PENDING}
                 if is_open and samples.baseline.runs and len(samples.with_errors) > 1:
                     yield unless_named(Note(samples.text(sides.title or sides.release)), name.name)
 
 
+def _has_come_again(name: NameFacts, sides: Sides) -> bool:
+    periods = Counter(key for each in sides.new(name.errors) for key in each.errors)
+    return any(count > 1 for count in periods.values())
+
+
 def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:
     """Yield a note on the failed tasks that a rollback has left behind. A gate is no work."""
-    for name in (each for each in facts.names if not each.is_gate):
+    for name in (each for each in facts.each_name() if each.withdrawn and not each.is_gate):
         periods = (each for each in name.errors.periods if facts.age(each.last_at) < LATELY_S)
         began = [it.first_at for it in periods if it.errors and it.release in name.withdrawn]
         failures = facts.failures.get(name.name)
@@ -109,10 +117,9 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
         else:
             yield _finding(facts, name, change)
     # One worker of many hardly raises the rate of the whole app.
-    for key in recent if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs) else ():
-        change = change_points.fails_more(record, key, now, rise=0.0)
-        if change and (finding := _of_one_worker(name, change)):
-            yield finding
+    if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs):
+        changes = change_points.fails_more(record, recent, now, rise=0.0)
+        yield from filter(None, (_of_one_worker(name, each) for each in changes))
     yield from _of_copies(facts, name)
 
 
@@ -143,7 +150,7 @@ def _change_points(
     if name.deployed and (kinds or name.errors.streak):
         yield change_points.since_release(name.errors, name.deployed, now)
     yield change_points.only_fails(name.errors, now)
-    yield from (change_points.fails_more(name.errors, key, now) for key in kinds)
+    yield from change_points.fails_more(name.errors, kinds, now)
 
 
 def _is_open(facts: Facts, change: ChangePoint) -> bool:
@@ -260,12 +267,13 @@ def _of_one_worker(name: NameFacts, change: ChangePoint) -> Finding | None:
     return None
 
 
-def _left_behind(facts: Facts, names: list[NameFacts]) -> Iterator[Finding]:
+def _left_behind(facts: Facts, names: Set[str]) -> Iterator[Finding]:
     """Yield the names that have a large part of many unusual failures, which nobody has retried."""
+    failing = names & facts.failures.keys()
     unusual = [
         (name, kind, facts.failures[name.name])
-        for name in names
-        if name.name in facts.failures and (kind := _unusual_kind(facts, name))
+        for name in facts.each_name()
+        if name.name in failing and (kind := _unusual_kind(facts, name))
     ]
     counts = [failures.failed for _, _, failures in unusual]
     if sum(counts) < MANY_FAILURES:
@@ -302,12 +310,12 @@ def _may_retry(facts: Facts, name: NameFacts, kind: Kind) -> bool:
 def _unusual_kind(facts: Facts, name: NameFacts) -> Kind | None:
     """Return the error that has failed most tasks lately, unless it always fails so many."""
     record = name.errors
-    lately = [each for each in record.periods if facts.age(each.last_at) < LATELY_S]
-    earlier = [each for each in record.periods if facts.age(each.last_at) >= LATELY_S]
     errors = [key for key, kind in record.kinds.items() if not kind.is_outcome]
-    counts = {key: total(each.failed((key,)) for each in lately) for key in errors}
-    for key in sorted(counts, key=counts.__getitem__)[-1:]:
-        baseline = with_clean_prior(total(each.failed((key,)) for each in earlier))
-        if has_risen(counts[key], baseline, STRONG):
-            return record.kinds[key]
-    return None
+    if not errors:
+        return None
+    now = facts.now
+    failed, ended = failures_in([it for it in record.periods if now - it.last_at < LATELY_S])
+    key = max(reversed(errors), key=failed.__getitem__)
+    before, runs = failures_in([it for it in record.periods if now - it.last_at >= LATELY_S])
+    baseline = with_clean_prior(Count(before[key], runs))
+    return record.kinds[key] if has_risen(Count(failed[key], ended), baseline, STRONG) else None
