@@ -166,7 +166,10 @@ class BusyPods(Pods):
             return [self._real[command][0] | {"name": name} for name in self._queues(number)]
         if command == "scheduled":
             return self._countdowns[number]
-        return super()._reply(command, number)
+        reply: Any = super()._reply(command, number)
+        if command == "stats":  # a worker fetches one more task for each countdown
+            reply["prefetch_count"] += len(self._countdowns[number])
+        return reply
 
 
 def main() -> None:
