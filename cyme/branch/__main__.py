@@ -28,8 +28,8 @@ _COMMANDS = {
 def main() -> None:
     """Run the command line of this process and exit with its code.
 
-    A process that will run a branch is patched for gevent before anything else is imported. A
-    process that only prints something does not import gevent.
+    A process that will run a branch is patched for gevent before the branch is imported. A process
+    that only prints something does not import gevent.
     """
     if IS_WINDOWS:
         sys.exit(needs_wsl("cyme-branch"))
@@ -37,6 +37,7 @@ def main() -> None:
     is_branch = _runs_a_branch(arguments)
     if is_branch:
         gc.disable()  # imports make little garbage; ``serve`` enables the collector again
+        gc.freeze()  # gevent would search all that ``cyme watch`` has imported for held locks
         _patch_for_gevent()
     from cyme.branch.command_line import run  # noqa: PLC0415 - must be imported after patching
 

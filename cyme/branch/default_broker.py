@@ -42,7 +42,7 @@ LOG_PERIOD_S = 60.0
 
 _RESTART_TIMEOUT_S = 20.0
 _COMMIT_TIMEOUT_S = 30.0
-_BROKER_UP_POLL_S = 0.02
+_BROKER_UP_POLL_S = 0.005
 
 
 class DefaultBroker(Struct, frozen=True):
