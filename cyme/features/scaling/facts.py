@@ -203,10 +203,11 @@ class ScalingFacts(UseCases):
             of_instances = () if is_named else members.get(queues, ())
             workers = [self._worker(app, each, loads, depths, asked) for each in of_instances]
             workers += as_workers(by_group[claim.name], by_id, sum(own.values()))
-            _, new_slots = self._slots(app, self.model(app, queues), asked)
+            new_slots = None
             if claim.name in elsewhere:  # another program adds workers like its own
-                last_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots
-                new_slots = last_slots or new_slots
+                new_slots = workers[-1].slots_max if workers else elsewhere[claim.name].slots
+            if not new_slots:
+                _, new_slots = self._slots(app, self.model(app, queues), asked)
             has_outcomes = claim.name in with_outcomes and claim.is_scaled
             groups.append(
                 GroupLoad(
