@@ -14,6 +14,7 @@ The values are stored, and sent to other branches, as arrays. A new field goes l
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from math import inf
 from typing import Final, NamedTuple
 
@@ -30,6 +31,7 @@ from cyme.monitoring.accounts.periods import (
     Period,
     coarsened,
     joined,
+    shrunk,
 )
 from cyme.monitoring.accounts.room import Room
 from cyme.monitoring.accounts.work import Work
@@ -180,6 +182,14 @@ class Account(Struct, array_like=True):
         if len(self.workers) > WORKER_COUNTS_MAX:
             del self.workers[next(iter(self.workers))]
         return counts
+
+    def shrink_workers(self, size_max: int) -> None:
+        """Keep the counts of the workers that have run the task last."""
+        excess = max(0, len(self.workers) - size_max)
+        self.workers = dict(islice(self.workers.items(), excess, None))
+
+    def shrink_periods(self, size_max: int) -> None:
+        self.periods = self.periods and shrunk(self.periods, size_max)
 
     def adopt_workers(self, other: Account) -> None:
         for key, counts in other.workers.items():

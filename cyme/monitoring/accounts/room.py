@@ -11,12 +11,10 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from itertools import islice
+from collections.abc import Collection, Sequence, Sized
 from typing import Final, Protocol
 
-from cyme.monitoring.accounts.periods import Period, shrunk, size_of
-from cyme.monitoring.accounts.worker_counts import WorkerCounts
+from cyme.monitoring.accounts.periods import Period, size_of
 
 #: The bounds for all names. A period or a part takes about 650 bytes, and the counts of a worker
 #: 450 to 1,600.
@@ -31,10 +29,17 @@ SHRUNK_PART: Final = 0.8
 
 
 class Growing(Protocol):
-    """The parts of an account that grow. The workers that have counted last are last."""
+    """The parts of an account that grow."""
 
-    periods: list[Period]
-    workers: dict[tuple[str, int], WorkerCounts]
+    @property
+    def periods(self) -> Sequence[Period]: ...
+
+    @property
+    def workers(self) -> Sized: ...
+
+    def shrink_periods(self, size_max: int) -> None: ...
+
+    def shrink_workers(self, size_max: int) -> None: ...
 
 
 class Room:
@@ -49,12 +54,9 @@ class Room:
         """Do a step towards the bounds. Call this before each change."""
         self._changes += 1
         if self._many_periods:
-            account = self._many_periods.pop()
-            account.periods = account.periods and shrunk(account.periods, self._periods_max)
+            self._many_periods.pop().shrink_periods(self._periods_max)
         elif self._many_workers:
-            account = self._many_workers.pop()
-            excess = max(0, len(account.workers) - self._workers_max)
-            account.workers = dict(islice(account.workers.items(), excess, None))
+            self._many_workers.pop().shrink_workers(self._workers_max)
         elif self._changes >= CHANGES_UNMEASURED:
             self._changes = 0
             self._measure(list(accounts))

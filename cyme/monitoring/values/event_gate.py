@@ -45,7 +45,7 @@ class EventGate:
         self._ended: Latest[str, frozenset[str]] = Latest(ENDED_SECRETS_MAX)
 
     def passed(self, events: Sequence[TaskEvent | WorkerEvent]) -> list[TaskEvent | WorkerEvent]:
-        passed = []
+        passed: list[TaskEvent | WorkerEvent] = []
         for event in events:
             if isinstance(event, TaskEvent) and event.unmasked is not None:
                 passed.append(event.with_texts(self._opened(event, event.unmasked)))
