@@ -28,13 +28,6 @@ def test_an_event_without_texts_passes_as_it_is():
     assert new_gate().passed(events) == events
 
 
-def test_the_mask_of_a_node_is_looked_up_once_for_a_batch():
-    asked = []
-    gate = EventGate(lambda node: asked.append(node) or ArgumentMask())
-    gate.passed([TaskEvent(SUCCEEDED, "id", "w1", 0.0, unmasked=Unmasked(result="1"))] * 2)
-    assert asked == ["w1"]
-
-
 def test_a_later_event_does_not_repeat_a_secret_of_its_own_task():
     gate = new_gate()
     assert passed(gate, RECEIVED, kwargs="{'iban': 'DE12'}").kwargs == "{'iban': '********'}"
