@@ -6,7 +6,7 @@ Laws:
 
 * Only the largest accounts shrink, and only while the sum exceeds its bound.
 * A smaller account has the same runs. It knows their times and their groups less exactly.
-* One change of the accounts shrinks at most one of them, so that none takes long.
+* The accounts shrink one at a time, so that no batch of tasks takes long.
 """
 
 from __future__ import annotations
@@ -23,6 +23,9 @@ ALL_WORKER_COUNTS_MAX: Final = 40_000
 
 #: The accounts are measured after this many changes. A task makes two.
 CHANGES_UNMEASURED: Final = 10_000
+
+#: One account shrinks after this many changes. That takes up to a millisecond.
+CHANGES_PER_STEP: Final = 4
 
 #: An account shrinks to this part of its share, so that it need not shrink again at once.
 SHRUNK_PART: Final = 0.8
@@ -53,6 +56,8 @@ class Room:
     def make(self, accounts: Collection[Growing]) -> None:
         """Do a step towards the bounds. Call this before each change."""
         self._changes += 1
+        if self._changes % CHANGES_PER_STEP:
+            return
         if self._many_periods:
             self._many_periods.pop().shrink_periods(self._periods_max)
         elif self._many_workers:

@@ -16,6 +16,7 @@ def _little_room(monkeypatch):
     monkeypatch.setattr(room, "ALL_PERIODS_MAX", 1000)
     monkeypatch.setattr(room, "ALL_WORKER_COUNTS_MAX", 100)
     monkeypatch.setattr(room, "CHANGES_UNMEASURED", 50)
+    monkeypatch.setattr(room, "CHANGES_PER_STEP", 2)
 
 
 def run(accounts, name, second, group, exception=""):
