@@ -255,6 +255,7 @@ class _Guard:
         is_open_page = (is_visiting or is_page(req.path)) and not self._authenticator.policy.logins
         if not (is_public or is_open_page):
             req.caller_of = self._authenticator.caller
+            req.trusts_proxy = self._authenticator.policy.proxy is not None
             req.caller = self._authenticator.caller(req.env, is_scrape=req.path == _METRICS)
             if cookie := self._authenticator.device_cookie(req.env):
                 resp.append_header("Set-Cookie", cookie)

@@ -14,6 +14,7 @@ from __future__ import annotations
 import base64
 import binascii
 import logging
+import math
 import time
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -33,6 +34,10 @@ logger = logging.getLogger(__name__)
 
 #: Unknown tokens are logged at this rate per second. The rest are only counted.
 _LOGGED_PER_S = 1 / 10
+
+#: A proxy checks a login once for each request. So its user's stream ends after this many seconds,
+#: and the page asks for a new one.
+VOUCHED_S_MAX = 600.0
 
 #: The keys of the WSGI environment that authentication needs, besides the headers.
 _CREDENTIALS = frozenset({"REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO", PEER})
@@ -201,17 +206,19 @@ def _refusal(reason: str) -> NotAuthenticated:
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:
     """Return a function that checks whether the caller may still receive a stream.
 
-    The check fails once the token is revoked or has expired. The function keeps the request's
-    headers and its peer, and not the buffers of its connection.
+    The check fails once the token is revoked or has expired, or the word of a proxy is old. The
+    function keeps the request's headers and its peer, and not the buffers of its connection.
     """
     names = (name for name in req.env if name in _CREDENTIALS or name.startswith("HTTP_"))
     credentials = {name: req.env[name] for name in names}
     caller_of = req.caller_of
     caller = req.caller
+    is_vouched = caller.is_user and req.trusts_proxy
+    deadline = time.monotonic() + VOUCHED_S_MAX if is_vouched else math.inf
 
     def is_welcome() -> bool:
         try:
-            return caller_of(credentials) == caller
+            return time.monotonic() < deadline and caller_of(credentials) == caller
         except CymeError:
             return False
 

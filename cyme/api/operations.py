@@ -81,6 +81,7 @@ class ApiRequest(falcon.Request):
     Attributes:
         caller_of: Returns the caller of a WSGI environment, or raises. Like ``caller``, it is not
             set on public routes.
+        trusts_proxy: Whether the branch admits the users of a proxy.
         resp: The response, for setting headers or another status. The responder returns the body.
         given: The validated parameters by name, with defaults.
         is_async: Whether the client wants the answer before the work is done.
@@ -90,6 +91,7 @@ class ApiRequest(falcon.Request):
 
     caller: Caller
     caller_of: Callable[[Mapping[str, Any]], Caller]
+    trusts_proxy: bool = False
     resp: falcon.Response
     given: Mapping[str, Any]
     is_async: bool

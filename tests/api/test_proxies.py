@@ -5,6 +5,7 @@ from urllib.parse import urljoin
 
 import pytest
 
+from cyme.api import auth, logs
 from cyme.values import replace
 from tests.api.branch import VIEWER
 from tests.api.test_sessions import log_in
@@ -116,3 +117,19 @@ def test_a_bar_separates_groups_only_for_authentik(branch, header, role):
     client = api(branch, proxy=replace(PROXY, groups_header=header))
     headers = {"X-Forwarded-Email": "ann", header: "staff,x|ops"}
     assert client.get(SESSION, headers=headers).json["role"] == role
+
+
+def test_the_stream_of_a_user_ends_so_that_the_proxy_checks_the_login_again(branch, monkeypatch):
+    checks = []
+
+    def note_check(req):
+        checks.append(auth.still_welcome(req))
+        return bool  # ends the stream
+
+    monkeypatch.setattr(logs, "still_welcome", note_check)
+    branch.client.put("/foo/instances/w1/")
+    client = api(branch, proxy=PROXY)
+    for limit_s, headers in ((60, vouched("ops")), (0, vouched("ops")), (0, VIEWER)):
+        monkeypatch.setattr(auth, "VOUCHED_S_MAX", limit_s)
+        client.get("/instances/w1/log/?follow=1", headers=headers)
+    assert [is_welcome() for is_welcome in checks] == [True, False, True]

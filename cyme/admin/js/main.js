@@ -81,7 +81,13 @@ async function askForToken({ canGoBack = false, back = () => void enter() } = {}
 
 function loggedOut() {
   if (!shell) return;
-  void askForToken({ canGoBack: session.open || session.isUser, back: () => location.reload() });
+  if (session.isUser) {
+    // The proxy or the browser asks for the login. A proxy would not even serve the form for a token.
+    leave();
+    location.reload();
+    return;
+  }
+  void askForToken({ canGoBack: session.open, back: () => location.reload() });
   toast("Your session has ended", {
     kind: "warn",
     detail: "The session was idle for too long, or its token was revoked. Log in again to return to this screen.",
