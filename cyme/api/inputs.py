@@ -179,6 +179,7 @@ _TYPES: Mapping[Kind, Any] = {
     Kind.CHOICES: Choices,
     Kind.ENV: Environment,
     Kind.LABELS: Labels,
+    Kind.LINKS: Annotated[dict[str, str], Meta(description="a JSON object of names and URLs")],
     Kind.JSON_LIST: JsonList,
     Kind.JSON_OBJECT: JsonObject,
 }

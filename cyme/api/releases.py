@@ -45,7 +45,7 @@ VerdictWait = Annotated[float, Meta(ge=0, le=600, description="a number of secon
 LISTED_MAX = 500
 
 #: Settings whose entries are shown one by one, as ``env.DEBUG``.
-_MAPS = ("env", "labels")
+_MAPS = ("env", "labels", "links")
 
 
 class ClusterReleasesParameters(Struct, kw_only=True):

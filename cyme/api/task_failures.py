@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Annotated
 
 import msgspec
 
 from cyme.api.history.task_filters import TaskFilterParameters, wanted_tasks
+from cyme.api.history.task_links import links_of
 from cyme.api.inputs import whole
 from cyme.api.mutes import MuteReply
 from cyme.api.operations import ApiRequest, Resource, operation
@@ -43,6 +44,7 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``trend`` counts its tasks in 24 equal steps of the reply's period. ``mark`` is the mute that
     marks it as handled. If it has failed again since, it has a mark but is not ``is_handled``.
+    ``links`` are those of the latest task, for the period of the whole group.
     """
 
     id: str
@@ -61,6 +63,7 @@ class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     trend: Sequence[int]
     mark: MuteReply | None
     is_handled: bool
+    links: Mapping[str, str]
 
 
 class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,11 +94,13 @@ class TaskFailuresResource(Resource):
         records = self._service.account_reports.totals(released)
         until = task_filter.until or self._service.events.now()
         since = task_filter.since or min((each.at for each in still_open), default=until)
+        by_id = {each.uuid: each for each in still_open}
         replies = [
             reply(
                 FailureGroupReply,
                 each,
                 trend=trend_of(each, since, until),
+                links=links_of(self._service, by_id[each.example], [each.first_at]),
                 **self._origin(each, records),
                 **self._handling(each, is_cured=task_filter.states == (CURED,)),
                 **hidden,

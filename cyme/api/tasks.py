@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Annotated, Any, Literal
 
@@ -23,6 +23,7 @@ from cyme.api.history.task_filters import (
     task_filter,
     wanted_tasks,
 )
+from cyme.api.history.task_links import links_of
 from cyme.api.inputs import Flag, Since, Texts
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
@@ -214,6 +215,7 @@ class TaskDetailsReply(_Detailed, frozen=True, kw_only=True):  # type: ignore[mi
 
     ``attempts`` begin with the first. Some may be missing unless ``are_attempts_whole``, because
     the history of a branch could not be read. ``successor`` is the new id of its latest failure.
+    ``links`` has the URLs that the parameter ``links`` of its app gives, by name.
     """
 
     attempts: Sequence[AttemptReply]
@@ -227,6 +229,7 @@ class TaskDetailsReply(_Detailed, frozen=True, kw_only=True):  # type: ignore[mi
     arguments_note: str | None
     result_note: str | None
     wait_note: str | None
+    links: Mapping[str, str]
 
 
 class WholeArgumentsReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -340,6 +343,7 @@ class TasksResource(Resource):
             siblings=relatives.siblings,
             workflow=relatives.workflow,
             is_workflow_whole=relatives.is_whole,
+            links=links_of(self._service, seen, [each.started_at for each in attempts]),
             **self._notes_on_values(req, seen),
             **hidden,
         )

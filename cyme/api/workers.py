@@ -60,6 +60,7 @@ _REPLY_TYPES: Mapping[Kind, Any] = {
     Kind.CHOICES: Sequence[str],
     Kind.ENV: Mapping[str, str],
     Kind.LABELS: Mapping[str, str],
+    Kind.LINKS: Mapping[str, str],
 }
 
 WorkerReply: Any = msgspec.defstruct(
@@ -184,6 +185,8 @@ def spec_shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
     shown["env"] = _env_shown(spec, clearance)
     if spec.labels is not None:
         shown["labels"] = dict(spec.labels)
+    if spec.links is not None:
+        shown["links"] = dict(spec.links)
     return shown
 
 

@@ -178,7 +178,7 @@ def _check_watching(loaded: Loaded) -> None:
     sources = {key.replace("-", "_"): source for key, source in loaded.sources.items()}
     named = ("watch_key_prefix", "watch_control_exchange", "watch_event_exchange")
     of_code = ("watch_app", "watch_command", "watch_python")
-    of_app = ("watch_name", "watch_show_arguments", "flower")
+    of_app = ("watch_name", "watch_show_arguments", "watch_links", "flower")
     given = [each for each in (*of_code, *named, *of_app) if getattr(settings, each)]
     for name in given:
         if not settings.watch:

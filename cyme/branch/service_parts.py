@@ -101,6 +101,7 @@ def service_parts(
         not_joined=members.not_joined,
         watched_app=settings.watched_app,
         watched_parameters=watched_parameters(settings) if settings.watch else None,
+        watch_links=settings.watch_links or (),
         # This machine and its workers.
         supervisor=own_workers,
         workers_not_ready=readiness.obstacle if is_workers_container(settings) else str,

@@ -25,7 +25,7 @@ from cyme.text.repeated_options import overridden
 from cyme.text.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
-_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT)
+_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.LINKS, Kind.JSON_OBJECT)
 #: Maps whose values may be any JSON value.
 _JSON_MAPS = parameters_of_kind(Kind.JSON_OBJECT)
 _BROKER_PARTS = ("port", "userid", "password", "virtual_host", "vhost")

@@ -164,6 +164,7 @@ class WorkerOptions(TypedDict, total=False):
     bundle: str | None
     masked_keys: str | None
     default_concurrency: int | None
+    links: Mapping[str, str] | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -201,6 +202,7 @@ class RunsWorkers(Model):
     )
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
     masked_keys: Field[str | None] = Field("Further keys whose values are masked in arguments.")
+    links: Field[Mapping[str, str]] = Field("The templates of the links of tasks.", mapping)
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
     default_concurrency: Field[int | None] = Field("The size of a pool that nothing else sets.")
     max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")

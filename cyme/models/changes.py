@@ -55,7 +55,7 @@ def instance_spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> Worke
 def _normal(name: str, value: object) -> object:
     """Return the stored form of a value, so that equivalent values compare equal."""
     match name, value:
-        case "env", Mapping() | list() | tuple():
+        case (("env" | "links"), Mapping() | list() | tuple()):
             return tuple(sorted(dict(value).items()))
         case (("arguments" | "extra_config" | "labels"), str()) if not value.strip():
             return None

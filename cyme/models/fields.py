@@ -40,6 +40,7 @@ class Kind(StrEnum):
     NAMES = "names"
     ENV = "env"
     LABELS = "labels"
+    LINKS = "links"  # templates of URLs, by name
     JSON_LIST = "json-list"
     JSON_OBJECT = "json-object"
 

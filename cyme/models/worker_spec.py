@@ -327,6 +327,16 @@ class WorkerSpec:
             effect=Effect.POOL,
         ),
     )
+    links: Pairs | None = declared(
+        None,
+        Parameter(
+            Kind.LINKS,
+            "Links of tasks",
+            "Links from each task to your tools, one NAME=URL a line. A URL may contain {id}, "
+            "{name}, {worker}, {release}, {from} and {to}. The command sets one as links.NAME=URL.",
+            group=CONNECTIONS,
+        ),
+    )
     unknown: UnknownFields | None = unknown_fields()
 
     @property

@@ -76,6 +76,8 @@ class Parts(Struct, frozen=True, kw_only=True):
     watched_app: str | None = None
     #: What the options of ``--watch`` set in that app; by default only the default broker.
     watched_parameters: Mapping[str, object] | None = None
+    #: The templates of links that the tasks of all apps have, by name.
+    watch_links: Sequence[tuple[str, str]] = ()
 
     supervisor: Supervision
     workers_not_ready: Callable[[], str] = str  # why a container is not ready; else empty

@@ -310,6 +310,20 @@ def worker_command(text: str) -> str:
     return text
 
 
+@kind("NAME=URL...")
+def links(text: str) -> tuple[tuple[str, str], ...]:
+    """Read links that white space separates, because many URLs contain commas."""
+    templates: dict[str, str] = {}
+    for word in text.split():
+        name, equals, template = word.partition("=")
+        if not equals:
+            raise ValueError("write each link as NAME=URL, and a space in a URL as %20")
+        if templates.setdefault(name, template) != template:
+            raise ValueError("two links have the same name")
+    _check_parameter("links", templates)
+    return tuple(templates.items())
+
+
 def _check_parameter(name: str, value: object) -> None:
     """Check a default for apps with the rules of the app's own parameter."""
     try:

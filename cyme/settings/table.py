@@ -193,6 +193,11 @@ class Settings:
         "Store the arguments of the watched tasks, so that operators can read and search them.",
         default=False,
     )
+    watch_links: tuple[tuple[str, str], ...] | None = setting(
+        kinds.links,
+        "Links from each watched task to your tools, separated by white space, as in "
+        "Logs=https://logs.example.com/?q={id}. They add to the parameter links of each app.",
+    )
     watch_key_prefix: str | None = setting(
         kinds.words, "The global_keyprefix of the watched workers on Redis, without --watch-app."
     )

@@ -8,12 +8,14 @@ from urllib.parse import parse_qsl
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.errors import SettingsError
 from cyme.features.applying.entries import NoteCause
 from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.settings.sources import load
 from cyme.values import replace
 from tests.controller.house import service_of
 
@@ -178,6 +180,22 @@ def test_a_worker_command_names_the_application(cli, started):
     assert shop["CYME_WATCH_COMMAND"] == "shop-server celery worker"
     assert ("CYME_WATCH_APP" in shop, "CYME_WATCH_PYTHON" in shop) == (False, True)
     assert shop["CYME_INSTANCE_DIR"] != post["CYME_INSTANCE_DIR"]
+
+
+def test_links_reach_the_branch_whole_and_keep_its_history(cli, started, tmp_path):
+    cli("watch redis://127.0.0.1:1 --link a=http://a/?q=(b,{id}) --link b=http://b")
+    cli("watch redis://127.0.0.1:1")
+    (_, given), (_, plain) = started
+    links = load({}, given, here=tmp_path).settings.watch_links
+    assert links == (("a", "http://a/?q=(b,{id})"), ("b", "http://b"))
+    assert given["CYME_INSTANCE_DIR"] == plain["CYME_INSTANCE_DIR"]
+    for text, fault in (
+        ("a=http://a/b c", "a space in a URL as %20"),
+        ("a=http://a a=http://b", "the same name"),
+        ("a=ftp://a", "must begin with http://"),
+    ):
+        with pytest.raises(SettingsError, match=fault):
+            load({}, given | {"CYME_WATCH_LINKS": text}, here=tmp_path)
 
 
 def test_options_describe_workers_without_their_application(cli, started, tmp_path, monkeypatch):

@@ -123,6 +123,7 @@ def idle_parts(**given):
         "namespace_of": str,
         "watched_app": None,
         "watched_parameters": None,
+        "watch_links": (),
         "worker_sources": (),
         "starts_with_events": True,
         "workers_not_ready": str,

@@ -29,6 +29,7 @@ SAMPLES = {
     "basic-auth": ("ann:one", "bob:two"),
     "trusted-proxy": ("127.0.0.1", "10.0.0.0/8"),
     "proxy-role": ("one=viewer", "two=admin"),
+    "watch-links": ("a=https://one/?q=(a,b) b=https://one/{id}", "a=http://two"),
     "webhook-allow": ("private", "10.0.0.0/8"),
     "usual-address": ("10.0.0.1", "10.0.0.2"),
     "cluster-address": ("one", "two:443"),

@@ -227,8 +227,9 @@ def _described(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) 
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(AnyRow(row).app)))
     unset = (name for name in _RARE if row.get(name) is None)
-    below = _SHOWN_BELOW.get(kind, ())
+    below = (*_SHOWN_BELOW.get(kind, ()), "links")
     yield from _members(session, {**first, **shown}, leave_out={kind.key, *below, *unset})
+    yield from _links(row.get("links") or {})
     yield from _sections(session, kind, row)
 
 
@@ -276,6 +277,13 @@ def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -
         yield "latest tasks"
         tasks = _tasks_of(session, row)
         yield from table(session, kinds.TASKS.columns_for(wide=False), tasks, indent="  ")
+
+
+def _links(links: Mapping[str, str]) -> Iterator[str]:
+    if links:
+        yield "links"
+        width = max(map(len, links))
+        yield from (one_line(f"  {name:{width}}  {url}") for name, url in links.items())
 
 
 def _tasks_of(session: Session, failure: FailureGroupInfo) -> list[SeenTaskInfo]:

@@ -63,6 +63,7 @@ _FLEET_FILE = click.Path(readable=False)
 @option("--apply FILE", "A fleet file with the apps' limits and schedules.", type=_FLEET_FILE)
 @option("--prune", "Delete those that the file once declared and now lacks.")
 @option("--show-arguments", "Store the arguments and results of tasks, to show and search them.")
+@option("--link NAME=URL", "Link each task to a URL, in which {id} is its id.", multiple=True)
 @option("--without-task-events", "Do not switch task events on. Only workers with -E show tasks.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
 @option("--control-exchange NAME", "Their control_exchange.  [default: celery]")
@@ -78,6 +79,7 @@ def watch(
     python: str | None,
     worker_command: str | None = None,
     show_arguments: bool = False,
+    link: Sequence[str] = (),
     without_task_events: bool = False,
     apply: str | None = None,
     prune: bool = False,
@@ -126,6 +128,8 @@ def watch(
         "CYME_WITHOUT_TASK_EVENTS": without_task_events,
     }
     variables |= {variable: "1" for variable, is_on in switches.items() if is_on}
+    if link:
+        variables["CYME_WATCH_LINKS"] = " ".join(link)
     if port is not None:
         variables["CYME_ADDRESS"] = f":{port}"
     if url_prefix is not None:

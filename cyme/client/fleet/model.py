@@ -22,7 +22,7 @@ Parameters = Mapping[str, Any]
 _TYPES: Mapping[Kind, type] = {
     **SCALAR_TYPES,
     **dict.fromkeys((Kind.NAMES, Kind.CHOICES, Kind.JSON_LIST), list),
-    **dict.fromkeys((Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT), dict),
+    **dict.fromkeys((Kind.ENV, Kind.LABELS, Kind.LINKS, Kind.JSON_OBJECT), dict),
 }
 
 

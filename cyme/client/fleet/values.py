@@ -15,7 +15,7 @@ from cyme.models.records import parameters_of_kind
 from cyme.text.urls import MASK, masked, normal, password_in
 
 #: The parameters that are shown and compared key by key.
-MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
+MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.LINKS)
 
 #: The parameters that a branch hides from viewers.
 _HIDDEN = frozenset({"args", "kwargs"})

@@ -44,6 +44,7 @@ class WorkerInfo(TypedInfo):
     bundle: str | None
     masked_keys: str | None
     default_concurrency: int | None
+    links: Mapping[str, str] | None
 
 
 class AppInfo(WorkerInfo):

@@ -38,7 +38,7 @@ def check_change(before: WorkerSpec, after: WorkerSpec, *, is_isolating: bool = 
         return
     changed = set(what_changed(before, after))
     risky = changed & _URLS if _is_shipped(after) or not is_separated(before) else changed
-    risky = risky - {"show_arguments", "masked_keys"}
+    risky = risky - {"show_arguments", "masked_keys", "links"}
     role, action = role_needed({name: getattr(after, name) for name in risky})
     if role is Role.ADMIN:
         raise Forbidden(

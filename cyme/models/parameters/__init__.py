@@ -25,6 +25,7 @@ from cyme.models.fields import (
 )
 from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
+from cyme.models.parameters.links import check_links
 from cyme.models.parameters.schemes import (
     BROKER_SCHEMES,
     OTHER_BACKEND_SCHEMES,
@@ -322,7 +323,7 @@ def _check_masked_keys(value: object) -> None:
 
 
 def _pairs(value: object) -> list[tuple[str, str]]:
-    """Return the environment as pairs, from a map or from pairs."""
+    """Return names with their texts, from a map or from pairs."""
     items = list(value.items() if isinstance(value, Mapping) else _items(value))
     pairs = []
     for item in items:
@@ -390,6 +391,7 @@ _KINDS: Mapping[Kind, Callable[[object], object]] = {
     Kind.BROKER: _check_broker,
     Kind.ENV: _check_env,
     Kind.LABELS: read_labels,
+    Kind.LINKS: lambda value: check_links(dict(_pairs(value))),
 }
 
 #: The parameters whose values have a syntax of their own.

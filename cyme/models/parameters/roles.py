@@ -47,6 +47,8 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
         return Role.ADMIN, "show the arguments of tasks, which may contain secrets,"
     if not reasons and "masked_keys" in changes:
         return Role.ADMIN, "choose which arguments of tasks are masked,"
+    if not reasons and "links" in changes:
+        return Role.ADMIN, "choose where the links of tasks lead,"
     if not reasons:
         return Role.OPERATOR, ""
     listed = ", ".join(reasons)

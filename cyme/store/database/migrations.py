@@ -233,4 +233,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "default_concurrency", "INTEGER"),
         AddColumn("cyme_instance", "default_concurrency", "INTEGER"),
     ),
+    # The links from tasks to other tools.
+    (
+        AddColumn("cyme_app", "links", "{text}"),
+        AddColumn("cyme_instance", "links", "{text}"),
+    ),
 )

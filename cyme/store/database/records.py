@@ -48,7 +48,7 @@ _LISTS: Mapping[type, str] = {
     Instance: "queues",
 }
 #: The parameters of workers that are JSON objects in their columns, and those that are JSON lists.
-_SPEC_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
+_SPEC_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.LINKS)
 _SPEC_LISTS = parameters_of_kind(Kind.CHOICES, Kind.NAMES) - {"queues"} | {"operator_urls"}
 _NOT_PLAIN = frozenset({"stamp", "spec", "broker", *_SPEC_MAPS, *_SPEC_LISTS, *_LISTS.values()})
 _PLAIN: Mapping[type, Sequence[str]] = {

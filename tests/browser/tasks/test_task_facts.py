@@ -34,6 +34,14 @@ def test_a_run_has_one_duration_and_a_failure_is_not_scheduled(workshop, open_pa
     expect(screen).to_contain_text("The tasks of a gevent pool share one thread")
 
 
+def test_the_links_of_a_task_open_in_a_new_tab(workshop, open_page):
+    page = open_page(workshop, "/admin/about", alone=True)
+    serve(page, RETRIED | {"links": {"Sentry": "https://sentry.example/?query=u1"}})
+    link = page.get_by_role("link", name="Sentry (opens in a new tab)")
+    expect(link).to_have_attribute("href", "https://sentry.example/?query=u1")
+    expect(link).to_have_attribute("rel", "noopener noreferrer")
+
+
 def test_what_waits_behind_a_pause_is_called_paused(workshop, open_page):
     workshop.put("/facts/")
     workshop.put("/facts/queues/postcards/")

@@ -105,7 +105,7 @@ ORDER = {
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
         " max_memory preload disabled_additions unset_env operator_urls worker_command bundle"
-        " masked_keys default_concurrency"
+        " masked_keys default_concurrency links"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -218,6 +218,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     appended |= {"max_memory": 2**33, "preload": True, "disabled_additions": ("limits",)}
     appended |= {"unset_env": ("DEBUG",), "operator_urls": ("redis://r",), "worker_command": "a"}
     appended |= {"bundle": "b", "masked_keys": "iban", "default_concurrency": 4}
+    appended |= {"links": (("Logs", "https://logs/{id}"),)}
     spec = replace(app.spec, **appended)
     sent = items(replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]
@@ -270,7 +271,7 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
         (BEAT, (), 4),
         (items(STATUS_UPDATE), (1, 0, 1), 3),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 12),
+        (items(records.app()), SPEC_PATH, 13),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

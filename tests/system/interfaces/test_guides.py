@@ -317,6 +317,11 @@ def test_logs(shop):
     shop.play("logs")
 
 
+def test_links(shop, afterwards):
+    afterwards("cyme set app shop links=")
+    shop.play("links")
+
+
 def test_restart(shop):
     shop.play("restart")
 
@@ -453,6 +458,10 @@ def test_rotate_secret(desk, office):
 
 def test_proxy(desk):
     desk.play("proxy")
+
+
+def test_django_login(desk):
+    desk.play("django-login")
 
 
 def test_maintenance(desk):

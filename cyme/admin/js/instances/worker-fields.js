@@ -69,6 +69,7 @@ export function textOf(/** @type {Parameter} */ field, value) {
         .map(([key, text]) => `${key}=${text}`)
         .join(",");
     case "env":
+    case "links":
       return pairs(value)
         .map(([key, text]) => `${key}=${quoted(text)}`)
         .join("\n");
@@ -132,6 +133,7 @@ const READERS = {
   broker: readBroker,
   names: readNames,
   labels: readLabels,
+  links: readLinks,
   env: readEnv,
 };
 
@@ -216,6 +218,16 @@ function readLabels(text) {
       return { fault: `${part}: write key=value, of letters, digits, '.', '_' and '-'.` };
     }
     value[key] = word;
+  }
+  return { value };
+}
+
+function readLinks(text) {
+  const value = {};
+  for (const line of text.split(/\s*\n\s*/)) {
+    const at = line.indexOf("=");
+    if (at < 1) return { fault: `${line}: write NAME=URL.` };
+    value[line.slice(0, at)] = line.slice(at + 1);
   }
   return { value };
 }

@@ -18,7 +18,7 @@ const FLAGS = [
   ["true", "Yes"],
   ["false", "No"],
 ];
-const WIDE = new Set(["env", "text", "broker", "url", "names", "choices", "path"]);
+const WIDE = new Set(["env", "links", "text", "broker", "url", "names", "choices", "path"]);
 const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
 
 /** The setting of a Celery application that applies while a parameter is not set. */
@@ -144,7 +144,7 @@ export class WorkerForm {
       label,
       hint,
       value: text,
-      type: { choice: "select", flag: "select", env: "textarea" }[kind],
+      type: { choice: "select", flag: "select", env: "textarea", links: "textarea" }[kind],
       options: [["", this.#emptyOption(spec)], ...(spec.choices ?? FLAGS)],
       placeholder: { queues: queues.slice(0, 3).join(", "), unset_env: "none" }[name] ?? usual,
       attributes: { autocapitalize: "none", inputmode: kind === "number" && "numeric" },

@@ -4,7 +4,7 @@
 
 import { h } from "../dom.js";
 import { count } from "../format.js";
-import { badge, link, time } from "../parts.js";
+import { badge, link, outside, time } from "../parts.js";
 
 export function failureRow(
   /** @type {Context} */ { href },
@@ -19,6 +19,7 @@ export function failureRow(
     releases.length > 0 && `${releases.length === 1 ? "release" : "releases"} ${releases.join(", ")}`,
     note,
     group.is_handled && `handled by ${mark.by}`,
+    ...Object.entries(group.links ?? {}).map(([name, url]) => outside(name, url)),
   ];
   const title = h("strong", {}, `${count(group.count)} × ${group.exception}`);
   const hasReturned = mark && !group.is_handled && [" ", badge("happened again", "bad")];

@@ -176,6 +176,7 @@ _FIRST_SPEC_FIELDS = 13
 _KINDS = {
     Kind.ENV: _pairs,
     Kind.LABELS: _pairs,
+    Kind.LINKS: _pairs,
     Kind.DURATION: _duration,
     Kind.CHOICES: listed(_short, PAIRS_MAX),
     Kind.NAMES: listed(_field, PAIRS_MAX),

@@ -39,7 +39,7 @@ import { followWorkers } from "../../workers/follow.js";
 import { groupsPanel } from "../../workers/groups.js";
 
 /** The parameters that have an effect on an app whose workers Cyme only watches. */
-const WITHOUT_INSTANCES = ["show_arguments", "masked_keys"];
+const WITHOUT_INSTANCES = ["show_arguments", "masked_keys", "links"];
 /** The parameters that a watch sets itself. */
 const FACTS = ["broker", "celery_app"];
 

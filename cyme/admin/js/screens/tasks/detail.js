@@ -1,8 +1,8 @@
 /* One task: follows it to its result, and offers to retry it, cancel it or show its stack. */
 
-import { fill, h, write } from "../../dom.js";
+import { fill, h, refill, write } from "../../dom.js";
 import { guarded } from "../../instances/instance-actions.js";
-import { button, copyButton, detailGrid, link, panel, screenHead } from "../../parts.js";
+import { button, copyButton, detailGrid, link, outside, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
 import { attemptList } from "../../tasks/task-attempts.js";
 import { correctTask } from "../../tasks/task-correction.js";
@@ -61,7 +61,10 @@ export function mount(root, /** @type {Context} */ context) {
     node: button(label, { icon, run, ...guarded(session) }),
   }));
   const workflow = link("Workflow", href("tasks", app, uuid, "workflow"), { class: "button" });
+  const tools = h("span", { class: "task-links" });
   const refresh = (state) => {
+    const links = Object.entries(follow.sighting?.links ?? {});
+    refill(tools, links, () => links.map(([name, url]) => outside(name, url, { class: "button" })));
     workflow.hidden = !(follow.sighting?.workflow?.total > 1);
     details.hidden = !follow.sighting;
     related.hidden = !follow.relatives.hasChildNodes();
@@ -91,7 +94,7 @@ export function mount(root, /** @type {Context} */ context) {
       title: "Task",
       lead: uuid,
       back: { href: href("tasks"), label: "Tasks" },
-      actions: [workflow, ...actions.map((each) => each.node)],
+      actions: [tools, workflow, ...actions.map((each) => each.node)],
     }),
     pause,
     detailGrid(
