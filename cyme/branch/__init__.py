@@ -20,5 +20,5 @@ Imports take most of a branch's start time and memory. So a branch never imports
 and ``prometheus_client`` at their first use. ``tests/branch/test_imports.py`` checks these rules.
 
 An upgrade may replace Cyme's files while a branch runs. So each half imports all of its modules at
-once, and ``hosting_start`` checks the version before it imports the second.
+once, and ``hosting_start`` checks the version before it imports the second in a thread.
 """

@@ -4,6 +4,7 @@ Laws:
 
 * Two versions never mix in one process. If Cyme was upgraded since the start, the half stays off,
   and the watch asks for a restart.
+* A native thread imports the half, so the watch goes on meanwhile.
 * One greenlet starts the half, so a request that ends early cannot leave it half started.
 * The watch goes on without the half if that cannot open its files or its sockets.
 """
@@ -23,6 +24,7 @@ from cyme.branch.lone_watch import has_neighbour, records_need_hosting
 from cyme.branch.registry import changed_at
 from cyme.branch.shutdown_stack import StopAsked
 from cyme.errors import Conflict, CymeError, Unavailable
+from cyme.greenlets.late_import import import_in_thread
 from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.records import Record
 from cyme.runtime.build import build_version, installed_version
@@ -113,7 +115,7 @@ class HostingStart(PeriodicTask):
         _check_version(self._upgrade or installed_version())
         invalidate_caches()
         try:
-            half = load_hosting()
+            half = import_in_thread(load_hosting)
         except Exception as exc:  # the files of two versions may raise anything
             self._note_upgrade()
             raise Unavailable(f"The watch cannot load its supervisor ({exc}).") from exc

@@ -2,21 +2,25 @@
 
 Laws:
 
-* This is only for libraries. ``pip install --upgrade`` may replace Cyme's own files while a branch
-  runs, so ``cyme.branch.hosting_start`` checks their version.
+* ``late_import`` is only for libraries. ``pip install --upgrade`` may replace Cyme's own files
+  while a branch runs, so ``cyme.branch.hosting_start`` checks their version.
 * A native thread does the import, so other greenlets run meanwhile.
 """
 
 from __future__ import annotations
 
 import importlib
+from collections.abc import Callable
 from functools import partial
 from types import ModuleType
+from typing import TypeVar
 
 from gevent.lock import Semaphore
 
 from cyme.errors import Unavailable
 from cyme.greenlets.threads import in_thread
+
+T = TypeVar("T")
 
 _modules: dict[str, ModuleType] = {}
 _importing = Semaphore()
@@ -29,10 +33,14 @@ def late_import(name: str) -> ModuleType:
         Unavailable: The module cannot be imported. The next call tries again.
     """
     if name not in _modules:
-        with _importing:
-            if name not in _modules:
-                _modules[name] = in_thread(partial(_import, name))
+        _modules[name] = import_in_thread(partial(_import, name))
     return _modules[name]
+
+
+def import_in_thread(load: Callable[[], T]) -> T:
+    """Call a function that imports modules, and let other greenlets run meanwhile."""
+    with _importing:
+        return in_thread(load)
 
 
 def _import(name: str) -> ModuleType:

@@ -1,6 +1,7 @@
 """When a lone watch starts its hosting half, and why it may refuse."""
 
 import os
+from threading import get_native_id
 from types import SimpleNamespace
 
 import gevent
@@ -30,6 +31,14 @@ def watch(tmp_path, monkeypatch):
     it.late = HostingStart(it.base, it.start)
     yield it
     it.late.stop(5.0)
+
+
+def test_the_event_loop_runs_during_the_import(watch, monkeypatch):
+    threads = []
+    monkeypatch.setattr(hosting_start, "load_hosting", lambda: threads.append(get_native_id()))
+    watch.late.start()
+    watch.late.require()
+    assert threads not in ([], [get_native_id()])
 
 
 def test_an_upgrade_before_the_import_keeps_the_half_off(watch):
