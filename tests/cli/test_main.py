@@ -31,6 +31,36 @@ from cyme.cli.main import main
 main()
 """
 
+#: It prints the blocking objects that the command's modules still have after gevent's patch.
+UNPATCHED = """
+import _thread, gc, sys, types
+import cyme.branch.__main__ as branch
+from cyme.cli.main import main
+
+def held(value):
+    if isinstance(value, type):
+        members = vars(value).values() if value.__module__.startswith("cyme") else ()
+        return [*value.__mro__, *(it for each in members if each is not value for it in held(each))]
+    if isinstance(value, types.FunctionType):
+        return [value, *(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values()]
+    return [value, *(gc.get_referents(value) if type(value).__module__.startswith("cyme") else ())]
+
+def report(locks=(_thread.LockType, _thread.RLock)):
+    branch._read_version()
+    own = [module for name, module in sys.modules.items() if name.startswith("cyme")]
+    has_ssl = "ssl" in sys.modules
+    branch._patch_for_gevent()
+    from gevent.monkey import saved
+    originals = {id(it) for each in saved.values() for it in each.values() if callable(it)}
+    print([
+        f"{module.__name__}.{name}" for module in own for name, value in vars(module).items()
+        if any(id(it) in originals or isinstance(it, locks) for it in held(value))
+    ], has_ssl)
+
+branch.main = report
+main()
+"""
+
 
 class Replaced(Exception):
     """The process would have been replaced."""
@@ -108,3 +138,11 @@ def test_the_second_interpreter_becomes_the_watch(first, tmp_path):
     assert [name for name, value in environ.items() if "secret" in value] == ["CYME_BROKER"]
     # gevent patches only now, and the watch keeps each module in memory.
     assert not {"ssl", "kombu", "redis", "yaml", "rich", "cyme.client.packing"} & set(modules)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("words", [("watch", BROKER, "-A", "shop"), ("-b", BROKER, "flower")])
+def test_nothing_that_the_command_has_imported_escapes_the_patch(first, tmp_path, words):
+    _, variables = first(*words)
+    variables |= {"CYME_STATE_DIR": str(tmp_path)}
+    assert python(UNPATCHED, env=variables, cwd=tmp_path) == "[] False\n"
