@@ -38,6 +38,7 @@ def main() -> None:
     if is_branch:
         gc.disable()  # imports make little garbage; ``serve`` enables the collector again
         gc.freeze()  # gevent would search all that ``cyme watch`` has imported for held locks
+        _read_version()
         _patch_for_gevent()
     from cyme.branch.command_line import run  # noqa: PLC0415 - must be imported after patching
 
@@ -60,6 +61,13 @@ def end(exit_code: int) -> NoReturn:
         with suppress(OSError):  # the reader may be gone
             stream.flush()
     os._exit(exit_code)
+
+
+def _read_version() -> None:
+    """In a checkout this runs git. Later, gevent would fork the whole branch for that."""
+    from cyme.runtime.build import build_version  # noqa: PLC0415 - the help needs no version
+
+    build_version()
 
 
 def _patch_for_gevent() -> None:

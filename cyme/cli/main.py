@@ -15,6 +15,8 @@ from cyme.runtime.windows import IS_WINDOWS
 
 _WATCHES = ("watch", "flower")
 _HIDDEN_LINE = "_CYME_COMMAND_LINE"
+#: The imports of a watch make many objects, and hardly any garbage.
+_OBJECTS_PER_COLLECTION = 100_000
 
 
 def main() -> None:
@@ -22,6 +24,10 @@ def main() -> None:
     hidden = os.environ.pop(_HIDDEN_LINE, None)
     if hidden is None and not IS_WINDOWS:
         _hide_line_of_watch(sys.argv[1:])
+    if hidden is not None:
+        import gc  # noqa: PLC0415 - only the second interpreter needs it
+
+        gc.set_threshold(_OBJECTS_PER_COLLECTION)
     from ast import literal_eval  # noqa: PLC0415 - the first interpreter needs none
 
     from cyme.cli.root import run_and_exit  # noqa: PLC0415 - likewise

@@ -14,9 +14,10 @@ import math
 import pwd
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
+
+from msgspec import Struct
 
 from cyme.errors import InvalidRequest
 from cyme.models.access import Role
@@ -50,8 +51,7 @@ _SIZE_UNITS = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3}
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class SettingKind(Generic[T]):
+class SettingKind(Struct, Generic[T], frozen=True):
     metavar: str  # the value's name in the help; empty for a switch
     parse: Callable[[str], T]
     file_types: tuple[type, ...]  # the types of TOML that a settings file may use for it
@@ -65,8 +65,7 @@ def kind(
     return lambda parse: SettingKind(metavar, parse, file_types or (str,), is_secret)
 
 
-@dataclass(frozen=True, slots=True)
-class Address:
+class Address(Struct, frozen=True):
     host: str
     port: int  # 0 to 65535; with 0 the system chooses a free one
 

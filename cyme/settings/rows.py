@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 from cyme.settings import kinds
 from cyme.settings.kinds import SettingKind
@@ -25,8 +27,7 @@ class SettingsSection(StrEnum):
     PROCESS = "The process"
 
 
-@dataclass(frozen=True, slots=True)
-class Setting:
+class Setting(Struct, frozen=True):
     """One row of the table."""
 
     field: str

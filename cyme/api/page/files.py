@@ -10,9 +10,9 @@ import functools
 import gzip
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from importlib import resources
-from pathlib import Path
+from importlib.resources.abc import Traversable
 
 import falcon
 
@@ -69,22 +69,34 @@ _HEADERS_OF_PARTS = {
 
 
 class PageFile:
-    """A file of the page, and its entity tag in quotes."""
+    """A file of the page. A visit needs few of the files, so each is prepared at its first use."""
 
-    def __init__(self, media_type: str, content: bytes) -> None:
-        self.media_type = media_type
-        self.content = content
-        self.tag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
+    def __init__(self, path: str, source: bytes) -> None:
+        self.media_type = _TYPES[path[path.rindex(".") :]]
+        self.source = source
+
+    @functools.cached_property
+    def content(self) -> bytes:
+        """The file without its block comments. Its lines keep their numbers."""
+        lines = b"\n" + self.source
+        return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), lines)[1:]
+
+    @functools.cached_property
+    def tag(self) -> str:
+        """The entity tag, in quotes."""
+        return f'"{hashlib.sha256(self.content).hexdigest()[:32]}"'
 
     @functools.cached_property
     def compressed(self) -> bytes:
         return gzip.compress(self.content, mtime=0)
 
 
-def _served(path: Path) -> bytes:
-    """Return a file without its block comments. Its lines keep their numbers."""
-    lines = b"\n" + path.read_bytes()
-    return _COMMENT.sub(lambda comment: b"\n" * comment[0].count(b"\n"), lines)[1:]
+def _sources(folder: Traversable, prefix: str = "") -> Iterator[tuple[str, bytes]]:
+    for each in folder.iterdir():
+        if each.name.endswith(tuple(_TYPES)):
+            yield prefix + each.name, each.read_bytes()
+        elif each.is_dir():
+            yield from _sources(each, f"{prefix}{each.name}/")
 
 
 @functools.cache
@@ -93,22 +105,12 @@ def page_files() -> Mapping[str, PageFile]:
 
     A client's path is only looked up in this mapping, so it cannot reach any other file.
     """
-    room = Path(str(resources.files("cyme.admin")))
-    files = {
-        each.relative_to(room).as_posix(): PageFile(_TYPES[each.suffix], _served(each))
-        for each in sorted(room.rglob("*"))
-        if each.suffix in _TYPES
-    }
-    files[parameters.PATH] = PageFile(_TYPES[".js"], parameters.parameters_module())
-    styles = _IMPORT.sub(
-        lambda name: files[f"css/{name[1].decode()}"].content, files[STYLES].content
-    )
-    files[STYLES] = PageFile(_TYPES[".css"], styles)
-    tags = "".join(file.tag for file in files.values())
-    digest = hashlib.sha256(tags.encode()).hexdigest()[:16]
-    index = files[INDEX]
-    content = index.content.replace(STATIC.encode(), f"{STATIC}{digest}/".encode())
-    files[INDEX] = PageFile(index.media_type, content)
+    sources = dict(sorted(_sources(resources.files("cyme.admin"))))
+    sources[parameters.PATH] = parameters.parameters_module()
+    sources[STYLES] = _IMPORT.sub(lambda name: sources[f"css/{name[1].decode()}"], sources[STYLES])
+    digest = hashlib.sha256(b"\0".join(sources.values())).hexdigest()[:16]
+    sources[INDEX] = sources[INDEX].replace(STATIC.encode(), f"{STATIC}{digest}/".encode())
+    files = {path: PageFile(path, source) for path, source in sources.items()}
     return files | {f"{digest}/{path}": file for path, file in files.items()}
 
 
@@ -133,8 +135,8 @@ class PageResource:
             raise falcon.HTTPRouteNotFound
         if file is self._files[INDEX]:
             prefix = _prefix_of(req) or _way_up(req)
-            moved = file.content.replace(STATIC.encode(), f"{prefix}{STATIC}".encode())
-            file = PageFile(file.media_type, moved)
+            moved = file.source.replace(STATIC.encode(), f"{prefix}{STATIC}".encode())
+            file = PageFile(INDEX, moved)
         has_digest = path in self._files and without_digest in self._files
         if has_digest and without_digest != INDEX:
             resp.set_headers(_HEADERS_OF_PARTS)

@@ -32,18 +32,16 @@ _SLACK_ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 #: An at sign in the middle of a word, as in the node name w1@b1, mentions nobody.
 _AT: Final = r"(?<![A-Za-z0-9])@|@(?=\S*\.\w)"
-_MARKUP: Final = re.compile(
-    rf"""{_AT}
+#: These patterns take milliseconds to compile, so ``re`` does that when an alert needs them.
+_MARKUP: Final = rf"""(?xi){_AT}
     | [*~|`\\$\#] | (?<![^\W_])_ | _(?![^\W_])  # styles, tables, formulas, channels, tags
     | \][(\[:] | :// | www\. | \.\w+/ | mailto:  # links and images
     | :[\w+-]*[a-z+][\w+-]*:                     # emoji
-    """,
-    re.VERBOSE | re.IGNORECASE,
-)
+    """
 #: These begin a list, a quotation or a rule, or underline a heading.
-_BLOCK: Final = re.compile(r">|([-+=:]+|\d+[.)])$")
+_BLOCK: Final = r">|([-+=:]+|\d+[.)])$"
 #: Slack finds mentions and addresses also in code, and Teams evaluates {{DATE()}} in any text.
-_JOINT: Final = re.compile(rf"{_AT}|:(?=//)|www(?=\.)|\](?=\()|\{{(?=\{{)", re.IGNORECASE)
+_JOINT: Final = rf"(?i){_AT}|:(?=//)|www(?=\.)|\](?=\()|\{{(?=\{{)"
 
 
 def format_of(url: str, given: str = AUTO) -> str:
@@ -109,12 +107,12 @@ def _quoted(text: str, form: str, chars_max: int) -> str:
 
 
 def _word(word: str, form: str, *, is_first: bool) -> str:
-    shown = _JOINT.sub("\\g<0>\N{ZERO WIDTH SPACE}", word)
+    shown = re.sub(_JOINT, "\\g<0>\N{ZERO WIDTH SPACE}", word)
     if form == "teams":
         return shown
     # Discord has no entities. It reads <...> as a mention, a command or a time.
     is_tag = form == "discord" and "<" in word
-    if is_tag or _MARKUP.search(word) or (is_first and _BLOCK.match(word)):
+    if is_tag or re.search(_MARKUP, word) or (is_first and re.match(_BLOCK, word)):
         shown = "`{}`".format(shown.replace("`", "'"))
     return shown if form == "discord" else shown.translate(_SLACK_ESCAPES)
 

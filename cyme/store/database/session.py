@@ -228,15 +228,17 @@ class DatabaseSession:
             )
         if 0 < schema < newest:
             self._backend.back_up(self.db, schema)
-        for version in range(schema + 1, newest + 1):
-            self._take_step(version)
+        if schema < newest:
+            self.db.begin()  # once for all steps, because each commit waits for the disk
+            for version in range(schema + 1, newest + 1):
+                self._take_step(version)
+            self.db.commit()
         if 0 < schema < newest:
             name = self._backend.name
             logger.info("migrated the database %s from schema %d to %d", name, schema, newest)
 
     def _take_step(self, version: int) -> None:
         """Migrate the database to a schema version from the previous one."""
-        self.db.begin()
         for statement in (META_TABLE, *self._migrations[version - 1]):
             if isinstance(statement, str):
                 self.execute(statement.format(**self._backend.types))
@@ -251,7 +253,6 @@ class DatabaseSession:
             "written_by": __version__,
         }
         self.insert(AboutTable, [{"name": name, "value": value} for name, value in about.items()])
-        self.db.commit()
 
 
 def _insert_statement(
