@@ -12,7 +12,8 @@ import msgspec
 import psutil
 import redis
 
-from cyme.brokers.events.decoding import events_in_envelope
+from cyme.brokers.events.conversion import Senders
+from cyme.brokers.events.decoding import ENVELOPE, Decoder
 from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import ArgumentMask
@@ -60,7 +61,9 @@ class Recorder:
 
     def _hear(self, data: bytes) -> None:
         now = time.time()
-        events = EventGate(lambda _node: ArgumentMask()).passed(events_in_envelope(data, now))
+        senders = Senders(lambda _worker: False, lambda _worker, _app: None)
+        decoded = Decoder(now, senders, lambda _count: None).events_in(data, ENVELOPE)
+        events = EventGate(lambda _node: ArgumentMask()).passed(decoded)
         notices = tuple(each for each in events if isinstance(each, WorkerEvent))
         for each in notices:
             if each.pid not in self._pids:

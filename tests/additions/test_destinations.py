@@ -12,11 +12,11 @@ from kombu import Queue
 from kombu.asynchronous.timer import Timer
 from kombu.common import Broadcast
 
-from cyme.brokers.events.decoding import events_in
 from cyme.inside.worker import destinations
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.worker_protocol import local_channel
+from tests.support.events import events_in
 
 
 @pytest.fixture

@@ -11,10 +11,10 @@ from celery.events.dispatcher import EventDispatcher
 from celery.worker.state import SOFTWARE_INFO
 from kombu.asynchronous.timer import Timer
 
-from cyme.brokers.events.decoding import events_in
 from cyme.inside.worker import own_states
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.worker_protocol.arguments import DEEP_UNTIL_FIELD
+from tests.support.events import events_in
 
 
 @pytest.fixture

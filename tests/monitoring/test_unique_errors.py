@@ -4,11 +4,11 @@ import gc
 import json
 import sys
 
-from cyme.brokers.events.decoding import events_in
 from cyme.monitoring import outcomes, recent_tasks
 from cyme.monitoring.accounts import record
 from tests.controller.house import BROKER, House
 from tests.monitoring.collecting import judge
+from tests.support.events import events_in
 
 
 def fail(house, number):

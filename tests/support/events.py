@@ -4,10 +4,25 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from cyme.brokers.events.conversion import Senders
+from cyme.brokers.events.decoding import Decoder
 from cyme.brokers.task_interfaces import EventSink
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.text.arguments import ArgumentMask, Unmasked
+
+
+def events_in(
+    body,
+    content_type,
+    now,
+    shows_arguments=lambda _worker: False,
+    on_unreadable=lambda _count: None,
+    note_app=lambda _worker, _app: None,
+):
+    """Return the events of one message."""
+    decoder = Decoder(now, Senders(shows_arguments, note_app), on_unreadable)
+    return decoder.events_in(body, content_type)
 
 
 class FakeEventListeners:

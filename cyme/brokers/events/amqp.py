@@ -170,7 +170,7 @@ class EventQueue:
         self._unacknowledged = message
         self._unacknowledged_count += 1
         self._unobserved += 1
-        self._intake.put(message.body, message.content_type)
+        self._intake.put([message.body], message.content_type)
         size = min(len(message.body), _COUNTED_BYTES_MAX)
         self._message_bytes += (size - self._message_bytes) * _LATEST
 

@@ -67,20 +67,37 @@ _NAMES_WITHOUT_ARGUMENTS: Final = frozenset({None, QUEUED_URL_TASK})
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
 
 
-def events_of(
-    batch: list[RawEvent],
-    now: float,
-    text: Callable[[Any], Any],
-    shows_arguments: Callable[[str], bool],
-    note_app: Callable[[str, str], None],
-) -> list[TaskEvent | WorkerEvent]:
-    if not batch:
-        return []
-    first = batch[0]
-    stated = _statement(first.cyme_statement) if first.cyme_statement else NO_STATEMENT
-    # First, because the app decides whether arguments are shown.
-    note_app(_worker_id(first, stated), stated.app)
-    return [it for raw in batch if (it := _event(raw, stated, now, text, shows_arguments))]
+class Sender(msgspec.Struct, frozen=True, gc=False):
+    """The worker or the client that has sent an event."""
+
+    node: str
+    statement: Statement
+    shows_arguments: bool
+
+
+class Senders(dict[tuple[str, int | None, RawStatement | None], Sender]):
+    """The senders of some messages, by host name, pid and statement. Each is asked about once.
+
+    Args:
+        shows_arguments: Takes a worker's id, and returns whether users may see the arguments of its
+            tasks.
+        note_app: Called with the id of a worker, and the app that it names or none.
+    """
+
+    def __init__(
+        self, shows_arguments: Callable[[str], bool], note_app: Callable[[str, str], None]
+    ) -> None:
+        self._shows_arguments = shows_arguments
+        self._note_app = note_app
+
+    def __missing__(self, key: tuple[str, int | None, RawStatement | None]) -> Sender:
+        hostname, pid, raw_statement = key
+        stated = _statement(raw_statement) if raw_statement else NO_STATEMENT
+        node = _shared(hostname[:NODE_CHARS_MAX])
+        worker_id = worker_id_of(node, stated.identity or pid)
+        self._note_app(worker_id, stated.app)  # first, because the app decides what is shown
+        sender = self[key] = Sender(node, stated, self._shows_arguments(worker_id))
+        return sender
 
 
 @lru_cache(maxsize=1_024)  # a worker repeats it in each message
@@ -100,36 +117,25 @@ def _shared(label: str) -> str:
     return label
 
 
-def _worker_id(raw: RawEvent, stated: Statement) -> str:
-    return worker_id_of(raw.hostname[:NODE_CHARS_MAX], stated.identity or raw.pid)
-
-
-def _event(
-    raw: RawEvent,
-    stated: Statement,
-    now: float,
-    text: Callable[[Any], Any],
-    shows_arguments: Callable[[str], bool],
+def event_of(
+    raw: RawEvent, sender: Sender, now: float, text: Callable[[Any], Any]
 ) -> TaskEvent | WorkerEvent | None:
-    if raw.type == PRIVATE_EVENT:
-        raw.type = raw.cyme_type
-    elif raw.type in _OWN_TYPES:
-        raw.type = _OWN_TYPES[raw.type]
-    kind = _KINDS.get(raw.type)
+    """Return an event; None if it is of an unknown kind. ``text`` decodes a raw field."""
+    kind = _KINDS.get(raw.type) or _renamed_kind(raw)
     at = moment_of(raw.timestamp, now)
-    node = _shared(raw.hostname[:NODE_CHARS_MAX])
     if kind is None:
-        return _other_event(raw, stated, node, at, text)
+        return _other_event(raw, sender.statement, sender.node, at, text)
     if not 1 <= len(raw.uuid) <= UUID_CHARS_MAX or raw.cyme_receipt == COPIED_RECEIPT:
         return None
+    has_texts = raw.args or raw.result or raw.exception or raw.expired or raw.traceback
     event = TaskEvent(
         kind,
         raw.uuid,
-        node,
+        sender.node,
         at,
         runtime_s=raw.runtime and _positive(raw.runtime),
         retries=raw.retries and min(max(0, raw.retries), RETRIES_MAX),
-        group=(raw.group_id or "")[:UUID_CHARS_MAX],
+        group=raw.group_id[:UUID_CHARS_MAX] if raw.group_id else "",
         pid=raw.pid,
         has_eta=bool(raw.eta),
         eta=_eta(raw.eta) if raw.eta else None,
@@ -138,11 +144,20 @@ def _event(
         clock=raw.clock,
         is_expected=raw.cyme_expected,
         kept_alone_bytes=raw.cyme_kept and _usage(None, kept_kib=raw.cyme_kept).kept_bytes,
-        unmasked=_unmasked(raw, stated, kind, text, shows_arguments),
-        statement=stated,
+        unmasked=_unmasked(raw, kind, text, sender.shows_arguments) if has_texts else None,
+        statement=sender.statement,
         is_repeated=raw.cyme_receipt == REPEATED_RECEIPT,
     )
     return event if raw.name is None else _named(event, raw, text)
+
+
+def _renamed_kind(raw: RawEvent) -> TaskEventKind | None:
+    """Give one of Cyme's events its own type back, and return its kind if it is about a task."""
+    if raw.type == PRIVATE_EVENT:
+        raw.type = raw.cyme_type
+    elif raw.type in _OWN_TYPES:
+        raw.type = _OWN_TYPES[raw.type]
+    return _KINDS.get(raw.type)
 
 
 def _other_event(
@@ -167,28 +182,20 @@ def _own_state(raw: RawEvent, text: Callable[[Any], Any]) -> OwnState | None:
 
 
 def _unmasked(
-    raw: RawEvent,
-    stated: Statement,
-    kind: TaskEventKind,
-    text: Callable[[Any], Any],
-    shows_arguments: Callable[[str], bool],
+    raw: RawEvent, kind: TaskEventKind, text: Callable[[Any], Any], is_shown: bool
 ) -> Unmasked | None:
     """Return the texts of an event that users may see; None if it has none."""
-    args = kwargs = result = exception = traceback = ""
-    has_arguments = raw.args and (raw.cyme_task or raw.name) not in _NAMES_WITHOUT_ARGUMENTS
-    is_shown = (has_arguments or kind is SUCCEEDED) and shows_arguments(_worker_id(raw, stated))
-    if not (is_shown or raw.exception or raw.expired or raw.traceback):
-        return None
-    if is_shown and has_arguments:
+    args = kwargs = result = ""
+    if is_shown and raw.args and (raw.cyme_task or raw.name) not in _NAMES_WITHOUT_ARGUMENTS:
         args = cut(_text(raw.cyme_args or raw.args, text), VALUE_CHARS_MAX)
         kwargs = cut(_text(raw.cyme_kwargs or raw.kwargs, text), VALUE_CHARS_MAX)
     if is_shown and kind is SUCCEEDED:
         result = cut(_text(raw.result, text), VALUE_CHARS_MAX)
-    if raw.exception or raw.expired:
-        exception = exception_of(raw)
-    if raw.traceback:
-        traceback = frames_of(raw.traceback)
-    return Unmasked(args, kwargs, result, exception, traceback)
+    exception = exception_of(raw) if raw.exception or raw.expired else ""
+    traceback = frames_of(raw.traceback) if raw.traceback else ""
+    if args or kwargs or result or exception or traceback:
+        return Unmasked(args, kwargs, result, exception, traceback)
+    return None
 
 
 def _return(raw: RawEvent, at: float) -> TaskEvent | None:

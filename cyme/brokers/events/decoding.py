@@ -11,14 +11,14 @@ Laws:
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgpack
 import msgspec
 
-from cyme.brokers.events.conversion import events_of, is_own_type
+from cyme.brokers.events.conversion import Senders, event_of, is_own_type
 from cyme.brokers.events.own_states import own_fields
 from cyme.brokers.events.raw_events import RawEvent, salvaged
 from cyme.models.task_events import (
@@ -40,6 +40,9 @@ MESSAGE_BYTES_MAX: Final = 32 * 1024 * 1024
 TEXT_CHARS_MAX: Final = 64 * 1024
 
 
+#: Stands for the content type of a message in kombu's envelope.
+ENVELOPE: Final = "kombu's envelope"
+
 _MSGPACK_TYPE: Final = "application/x-msgpack"
 _ZERO_BYTE: Final = b"\\u0000"
 
@@ -47,11 +50,11 @@ _ZERO_BYTE: Final = b"\\u0000"
 _REFUSALS: Final = (ValueError, RecursionError)
 
 
-class _Properties(msgspec.Struct):
+class _Properties(msgspec.Struct, gc=False):
     body_encoding: str | None = None
 
 
-class Envelope(msgspec.Struct, rename={"content_type": "content-type"}):
+class Envelope(msgspec.Struct, gc=False, rename={"content_type": "content-type"}):
     """A message of kombu's virtual transports: body and headers in one JSON object."""
 
     body: msgspec.Raw
@@ -75,26 +78,85 @@ _MSGPACK: Final[_Decoders] = (
 )
 
 
-def _nobody(_node: str) -> bool:
-    return False
+class Decoder:
+    """Decodes the messages that are taken at one moment.
+
+    Args:
+        now: Seconds since 1970, UTC.
+        on_unreadable: Called with the number of messages, or of items in one, that were left out.
+    """
+
+    def __init__(self, now: float, senders: Senders, on_unreadable: Callable[[int], None]) -> None:
+        self._now = now
+        self._senders = senders
+        self._on_unreadable = on_unreadable
+
+    def events_in_all(
+        self, bodies: Iterable[Any], content_type: str | None
+    ) -> list[TaskEvent | WorkerEvent]:
+        events = []
+        for body in bodies:
+            try:
+                events += self.events_in(body, content_type)
+            except ValueError:
+                # Only count it: any client can send such messages and could fill the log.
+                self._on_unreadable(1)
+        return events
+
+    def events_in(self, body: Any, content_type: str | None) -> list[TaskEvent | WorkerEvent]:
+        """Return the events of a message, omitting those of unknown kinds.
+
+        Raises:
+            ValueError: The message contains something other than events.
+        """
+        if content_type is ENVELOPE:
+            body, content_type = _opened(body)
+        data = body if isinstance(body, bytes) else _bytes_of(body)
+        size = len(data)
+        if size > MESSAGE_BYTES_MAX:
+            raise ValueError(f"a message of {size} bytes")
+        is_packed = content_type == _MSGPACK_TYPE
+        decode, text = _MSGPACK if is_packed else _JSON
+        try:  # the strict decoder is quick, and nearly all messages pass it
+            decoded = decode(data)
+            batch = decoded if isinstance(decoded, list) else [decoded]
+            count = len(batch)
+            # A task sends each of its own events in a message of its own.
+            if count == 1 and is_own_type(batch[0].type) and size <= TEXT_CHARS_MAX:
+                batch[0].cyme_fields = own_fields(text(data))
+            events = self._events_of(batch, text)
+        except _REFUSALS:
+            return self._salvaged(data, is_packed=is_packed)
+        if _ZERO_BYTE in (msgspec.json.encode(events) if is_packed else data):
+            return self._salvaged(data, is_packed=is_packed)
+        if count > BATCH_MAX:
+            self._on_unreadable(count - BATCH_MAX)
+        return events
+
+    def _salvaged(self, data: bytes, *, is_packed: bool) -> list[TaskEvent | WorkerEvent]:
+        decoded = _read_safely(_lenient_msgpack if is_packed else _lenient_json, data)
+        items = decoded if isinstance(decoded, list) else [decoded]
+        saved = list(filter(None, map(salvaged, items[:BATCH_MAX])))
+        if not saved:
+            raise ValueError("a message without events")
+        if len(saved) < len(items):
+            self._on_unreadable(len(items) - len(saved))
+        return self._events_of(saved, partial(_read_safely, _JSON[1]))
+
+    def _events_of(
+        self, batch: list[RawEvent], text: Callable[[Any], Any]
+    ) -> list[TaskEvent | WorkerEvent]:
+        events = []
+        for raw in batch[:BATCH_MAX]:
+            # Only the first event of a message has the statement of its worker.
+            sender = self._senders[raw.hostname, raw.pid, batch[0].cyme_statement]
+            if event := event_of(raw, sender, self._now, text):
+                events.append(event)
+        return events
 
 
-def _ignore(events_of: int) -> None:
-    pass
-
-
-def _ignore_app(_node: str, _app: str) -> None:
-    pass
-
-
-def events_in_envelope(
-    data: bytes,
-    now: float,
-    shows_arguments: Callable[[str], bool] = _nobody,
-    on_unreadable: Callable[[int], None] = _ignore,
-    note_app: Callable[[str, str], None] = _ignore_app,
-) -> list[TaskEvent | WorkerEvent]:
-    """Return the events of a message in kombu's envelope; raises as ``events_in``."""
+def _opened(data: bytes) -> tuple[bytes | str, str]:
+    """Return the body and the content type of a message in kombu's envelope."""
     if len(data) > 2 * MESSAGE_BYTES_MAX:
         raise ValueError(f"a message of {len(data)} bytes")
     try:
@@ -102,54 +164,7 @@ def events_in_envelope(
     except _REFUSALS:  # its headers name the worker, and may have an odd character too
         envelope = _envelope.decode(msgspec.json.encode(_read_safely(_lenient_envelope, data)))
     decoder = _base64_body if envelope.properties.body_encoding == "base64" else _plain_body
-    body = decoder.decode(envelope.body)
-    return events_in(body, envelope.content_type, now, shows_arguments, on_unreadable, note_app)
-
-
-def events_in(
-    body: Any,
-    content_type: str | None,
-    now: float,
-    shows_arguments: Callable[[str], bool] = _nobody,
-    on_unreadable: Callable[[int], None] = _ignore,
-    note_app: Callable[[str, str], None] = _ignore_app,
-) -> list[TaskEvent | WorkerEvent]:
-    """Return the events of a message, omitting those of unknown kinds.
-
-    Args:
-        now: Seconds since 1970, UTC.
-        shows_arguments: Takes a worker's id, and returns whether users may see the arguments of its
-            tasks.
-        on_unreadable: Called with the number of items in a batch that were left out.
-        note_app: Called with the id of the message's worker, and the app that it names or none.
-
-    Raises:
-        ValueError: The message contains something other than events.
-    """
-    data = body if isinstance(body, bytes) else _bytes_of(body)
-    if len(data) > MESSAGE_BYTES_MAX:
-        raise ValueError(f"a message of {len(data)} bytes")
-    is_packed = content_type == _MSGPACK_TYPE
-    decode, text = _MSGPACK if is_packed else _JSON
-    try:  # the strict decoder is quick, and nearly all messages pass it
-        batch = _batch_of(decode(data))
-        # A task sends each of its own events in a message of its own.
-        if len(batch) == 1 and is_own_type(batch[0].type) and len(data) <= TEXT_CHARS_MAX:
-            batch[0].cyme_fields = own_fields(text(data))
-        events = events_of(batch[:BATCH_MAX], now, text, shows_arguments, note_app)
-        if _ZERO_BYTE not in (msgspec.json.encode(events) if is_packed else data):
-            if len(batch) > BATCH_MAX:
-                on_unreadable(len(batch) - BATCH_MAX)
-            return events
-    except _REFUSALS:
-        pass
-    items = _batch_of(_read_safely(_lenient_msgpack if is_packed else _lenient_json, data))
-    saved = list(filter(None, map(salvaged, items[:BATCH_MAX])))
-    if not saved:
-        raise ValueError("a message without events")
-    if len(saved) < len(items):
-        on_unreadable(len(items) - len(saved))
-    return events_of(saved, now, partial(_read_safely, _JSON[1]), shows_arguments, note_app)
+    return decoder.decode(envelope.body), envelope.content_type
 
 
 def _bytes_of(body: object) -> bytes:
@@ -166,10 +181,6 @@ def _read_safely(decode: Callable[[Any], T], data: object) -> T:
         return decode(data)
     except RecursionError as exc:
         raise ValueError("a message that is nested too deeply") from exc
-
-
-def _batch_of(decoded: T | list[T]) -> list[T]:
-    return decoded if isinstance(decoded, list) else [decoded]
 
 
 def _lenient_envelope(data: bytes) -> Any:

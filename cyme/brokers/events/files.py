@@ -92,5 +92,5 @@ class EventFiles:
             if name.startswith(DROPPED) and files[name].isdigit():
                 self._intake.finish(self._slices, TAKING_TIMEOUT_S, missed=int(files[name]))
             else:
-                self._intake.put(files[name], "application/json")
+                self._intake.put([files[name]], "application/json")
         self._intake.finish(self._slices, TAKING_TIMEOUT_S)

@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from math import inf
-from typing import Any, Final
+from typing import Final
 
-from cyme.brokers.events.decoding import events_in, events_in_envelope
+from msgspec import Struct
+
+from cyme.brokers.events.conversion import Senders
+from cyme.brokers.events.decoding import Decoder
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.task_interfaces import EventSink
 from cyme.models.task_events import TaskEvent, WorkerEvent
@@ -27,21 +30,30 @@ OVERHEAD_BYTES: Final = 200
 KEPT_PART: Final = 0.8
 
 #: The sink gets the events of about this many bytes at once.
-TAKEN_BYTES: Final = 64 * 1024
+TAKEN_BYTES: Final = 128 * 1024
 
 #: Before a gap and at its end, a listener works on its backlog for at most this many seconds.
 FINISH_S: Final = 1.5
 
-#: Stands for the content type of a message in kombu's envelope.
-ENVELOPE: Final = "kombu's envelope"
 _GAP: Final = "dropped by the broker"
 
-#: A message of more bytes is decoded at once, because its events are far smaller. So a few long
+#: Messages of more bytes are decoded at once, because their events are far smaller. So a few long
 #: texts do not fill the backlog.
 LARGE_BYTES: Final = 1024 * 1024
 
 #: The weight of the latest message in the moving average of events per message.
 _LATEST: Final = 0.05
+
+
+class _Read(Struct, frozen=True, gc=False):
+    """The messages of one read. Those of a large one are decoded, and have no ``bodies``."""
+
+    messages: int
+    size: int
+    at: float
+    content_type: str | None = None
+    bodies: Sequence[bytes | str] = ()
+    events: Sequence[TaskEvent | WorkerEvent] = ()
 
 
 class Intake:
@@ -51,9 +63,7 @@ class Intake:
         self._sink = sink
         self._on_events = on_events
         self._events_per_message = 1.0
-        #: Each message, or the events of a large one, with its content type,
-        #: its size, and when it was read.
-        self._waiting: deque[tuple[Any, str | None, int, float]] = deque()
+        self._waiting: deque[_Read] = deque()
         self._bytes = 0
         self._unread_since = inf
 
@@ -62,20 +72,23 @@ class Intake:
         """Whether messages wait, here or at the broker."""
         return bool(self._waiting) or self._unread_since < inf
 
-    def put(self, body: bytes | str, content_type: str | None) -> None:
-        kept: object = body
-        size = OVERHEAD_BYTES + len(body)
+    def put(self, bodies: Sequence[bytes | str], content_type: str | None) -> None:
+        """Keep some messages that were read together."""
+        messages = len(bodies)
+        size = messages * OVERHEAD_BYTES + sum(map(len, bodies))
         if size > LARGE_BYTES:
-            kept = self._decoded(body, content_type)
-            size = TAKEN_BYTES
-        self._waiting.append((kept, content_type, size, time.monotonic()))
-        self._bytes += size
+            events = self._decoder().events_in_all(bodies, content_type)
+            read = _Read(messages, TAKEN_BYTES, time.monotonic(), events=events)
+        else:
+            read = _Read(messages, size, time.monotonic(), content_type, bodies)
+        self._waiting.append(read)
+        self._bytes += read.size
         if self._bytes > BACKLOG_BYTES_MAX:
             self._shed(self._drop_to(KEPT_PART * BACKLOG_BYTES_MAX))
 
     def put_gap(self) -> None:
         """Record that the broker has dropped messages after those that were read so far."""
-        self.put(b"", _GAP)
+        self.put([b""], _GAP)
 
     def work(self, slices: TimeSlices, *, has_unread: bool = False) -> None:
         """Pass messages to the sink for one time slice. ``has_unread`` if the broker has more."""
@@ -102,13 +115,14 @@ class Intake:
         messages = 0
         left_bytes = self._bytes - TAKEN_BYTES
         has_gap = False
+        decoder = self._decoder()
         while self._waiting and self._bytes > left_bytes:
-            body, content_type, size, _ = self._waiting.popleft()
-            self._bytes -= size
-            if has_gap := content_type is _GAP:
+            read = self._waiting.popleft()
+            self._bytes -= read.size
+            if has_gap := read.content_type is _GAP:
                 break
-            messages += 1
-            events += body if isinstance(body, list) else self._decoded(body, content_type)
+            messages += read.messages
+            events += read.events or decoder.events_in_all(read.bodies, read.content_type)
         self._note_size(messages, len(events))
         self._report_backlog()
         if events:
@@ -117,17 +131,9 @@ class Intake:
         if has_gap:
             self._sink.on_shed(1, is_by_broker=True)  # it gives no number
 
-    def _decoded(self, body: Any, content_type: str | None) -> list[TaskEvent | WorkerEvent]:
-        sink = self._sink
-        callbacks = sink.shows_arguments, sink.on_unreadable, sink.note_app
-        try:
-            if content_type is ENVELOPE:
-                return events_in_envelope(body, time.time(), *callbacks)
-            return events_in(body, content_type, time.time(), *callbacks)
-        except ValueError:
-            # Only count it: any client can send such messages and could fill the log.
-            sink.on_unreadable(1)
-            return []
+    def _decoder(self) -> Decoder:
+        senders = Senders(self._sink.shows_arguments, self._sink.note_app)
+        return Decoder(time.time(), senders, self._sink.on_unreadable)
 
     def _note_size(self, messages: int, events: int) -> None:
         if messages:
@@ -135,16 +141,17 @@ class Intake:
             self._events_per_message += (events / messages - self._events_per_message) * weight
 
     def _report_backlog(self) -> None:
-        since = min(self._unread_since, self._waiting[0][-1] if self._waiting else inf)
+        since = min(self._unread_since, self._waiting[0].at if self._waiting else inf)
         lag_s = max(0.0, time.monotonic() - since)
         self._sink.on_backlog(lag_s, self._bytes / BACKLOG_BYTES_MAX)
 
     def _drop_to(self, kept_bytes: float) -> int:
-        before = len(self._waiting)
+        messages = 0
         while self._bytes > kept_bytes:
-            _, _, size, _ = self._waiting.popleft()
-            self._bytes -= size
-        return before - len(self._waiting)
+            read = self._waiting.popleft()
+            self._bytes -= read.size
+            messages += read.messages
+        return messages
 
     def _shed(self, messages: int) -> None:
         """Report messages that were dropped unread, as an estimated number of events."""

@@ -14,7 +14,8 @@ from typing import Any, Final
 import redis
 
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
-from cyme.brokers.events.intake import ENVELOPE, FINISH_S, Intake
+from cyme.brokers.events.decoding import ENVELOPE
+from cyme.brokers.events.intake import FINISH_S, Intake
 from cyme.brokers.events.redis_protocol import Replies
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
@@ -28,9 +29,6 @@ RECEIVED_BYTES_MAX: Final = 64 * 1024
 
 #: If the connection ends after this many bytes without a pause, Redis had more that it has dropped.
 FLOOD_BYTES: Final = 128 * 1024
-
-_MESSAGE: Final = b"pmessage"
-_MESSAGE_ELEMENTS: Final = 4
 
 
 class RedisSubscription:
@@ -127,6 +125,5 @@ class RedisSubscription:
         sock.sendall(b"PING\r\n")
 
     def _sort(self, data: bytes) -> None:
-        for reply in self._replies.take(data):
-            if len(reply) == _MESSAGE_ELEMENTS and reply[0] == _MESSAGE:
-                self._intake.put(reply[-1], ENVELOPE)
+        if messages := self._replies.messages_in(data):
+            self._intake.put(messages, ENVELOPE)

@@ -1,8 +1,8 @@
-"""Splits the byte stream of a Redis subscription into replies.
+"""Finds the messages in the byte stream of a Redis subscription.
 
 The format is RESP version 2 (https://redis.io/docs/latest/develop/reference/protocol-spec/): each
-reply is an array of byte strings and integers. Splitting costs a tenth of the time of redis-py's
-parser, so even a branch with no time to decode events can skip them.
+reply is an array of byte strings and integers. Finding messages costs a tenth of the time of
+redis-py's parser, so even a branch with no time to decode events can skip them.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ ELEMENTS_MAX: Final = 16
 
 _END: Final = b"\r\n"
 
-#: Nearly all replies begin so: a message's pattern, its channel, and the size of its data.
+#: A message begins so: its pattern, its channel, and the size of its data.
 _MESSAGE_HEAD: Final = re.compile(
-    rb"\*4\r\n\$8\r\n(pmessage)\r\n\$\d+\r\n([^\r]*)\r\n\$(\d+)\r\n([^\r]*)\r\n\$(\d+)\r\n"
+    rb"\*4\r\n\$8\r\npmessage\r\n\$\d+\r\n[^\r]*\r\n\$\d+\r\n[^\r]*\r\n\$(\d+)\r\n"
 )
 
 
@@ -27,44 +27,45 @@ class ErrorReply(ValueError):
 
 
 class Replies:
-    """Splits bytes into replies, and buffers an incomplete reply for the next call."""
+    """Reads replies, and buffers an incomplete reply for the next call."""
 
     def __init__(self) -> None:
         self._left = bytearray()
 
-    def take(self, data: bytes) -> list[list[bytes]]:
-        """Return the replies that end in these bytes.
+    def messages_in(self, data: bytes) -> list[bytes]:
+        """Return the data of the messages that end in these bytes, and skip other replies.
 
         Raises:
             ValueError: A reply is malformed, too long, or an error.
         """
-        self._left += data
-        replies = []
+        left = self._left
+        left += data
+        last_end = len(left) - len(_END)
+        messages = []
         at = 0
-        while parsed := _message(self._left, at) or _reply(self._left, at):
-            reply, at = parsed
-            replies.append(reply)
-        del self._left[:at]
-        if len(self._left) > REPLY_BYTES_MAX:
+        while True:
+            if head := _MESSAGE_HEAD.match(left, at):
+                first = head.end()
+                end = first + int(head[1])
+                if end > last_end:
+                    break
+                messages.append(bytes(left[first:end]))
+                at = end + len(_END)
+            elif end := _end_of_reply(left, at):
+                at = end
+            else:
+                break
+        del left[:at]
+        if len(left) > REPLY_BYTES_MAX:
             raise ValueError(f"a reply has more than {REPLY_BYTES_MAX} bytes")
-        return replies
+        return messages
 
 
-def _message(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
-    """Return a complete message as ``_reply`` does, but faster; else None."""
-    if head := _MESSAGE_HEAD.match(data, at):
-        kind, pattern, channel_size, channel, data_size = head.groups()
-        end = head.end() + int(data_size)
-        if len(channel) == int(channel_size) and end + len(_END) <= len(data):
-            return [kind, pattern, channel, bytes(data[head.end() : end])], end + len(_END)
-    return None
-
-
-def _reply(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
-    """Return the reply that starts at an offset, and its end; None if it is incomplete."""
+def _end_of_reply(data: bytearray, at: int) -> int:
+    """Return the end of the reply that starts at an offset; 0 if it is incomplete."""
     line = _line(data, at)
     if line is None:
-        return None
+        return 0
     head, at = line
     if head[:1] != b"*":
         error = ErrorReply if head[:1] == b"-" else ValueError
@@ -72,23 +73,16 @@ def _reply(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
     count = int(head[1:])
     if not 0 <= count <= ELEMENTS_MAX:
         raise ValueError(f"a reply of {count} elements")
-    elements = []
     for _ in range(count):
         line = _line(data, at)
         if line is None:
-            return None
+            return 0
         head, at = line
-        element = head[1:]
-        if head[:1] == b"$":
-            size = int(element)
-            end = at + size
-            if size >= 0 and end + len(_END) > len(data):
-                return None
-            element, at = (bytes(data[at:end]), end + len(_END)) if size >= 0 else (b"", at)
-        elif head[:1] != b":":
+        if head[:1] not in {b"$", b":"}:
             raise ValueError("a reply that does not belong to a subscription")
-        elements.append(element)
-    return elements, at
+        if head[:1] == b"$" and (size := int(head[1:])) >= 0:
+            at += size + len(_END)
+    return at if at <= len(data) else 0
 
 
 def _line(data: bytearray, at: int) -> tuple[bytes, int] | None:

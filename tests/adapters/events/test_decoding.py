@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.brokers.events.decoding import BATCH_MAX, MESSAGE_BYTES_MAX, events_in, events_in_envelope
+from cyme.brokers.events.decoding import BATCH_MAX, ENVELOPE, MESSAGE_BYTES_MAX
 from cyme.brokers.events.own_states import own_state
 from cyme.models.task_events import (
     EXPIRED,
@@ -23,6 +23,7 @@ from cyme.monitoring.values.event_gate import EventGate
 from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask
 from cyme.worker_protocol.cancelled_ids import tombstone_of
 from cyme.worker_protocol.commands import RETURNED_EVENT, TYPES_AT_BROKER
+from tests.support.events import events_in
 
 NOW = 1_800_000_000.0
 RECEIVED = {
@@ -214,7 +215,7 @@ def test_the_envelope_of_kombu_is_opened():
         "properties": {"body_encoding": "base64", "delivery_mode": 1},
     }
     for envelope in (plain, coded):
-        assert events_in_envelope(json.dumps(envelope).encode(), NOW) == events_of(RECEIVED)
+        assert events_in(json.dumps(envelope).encode(), ENVELOPE, NOW) == events_of(RECEIVED)
 
 
 @pytest.mark.parametrize(
@@ -243,7 +244,7 @@ def test_a_message_that_is_made_to_do_harm_is_a_value_error(body, content_type):
 def test_an_envelope_that_is_made_to_do_harm_is_a_value_error():
     for data in (b'{"x":' * 9_999, b'{"body":"' + b" " * 2 * MESSAGE_BYTES_MAX + b'"}'):
         with pytest.raises(ValueError, match="a message"):
-            events_in_envelope(data, NOW)
+            events_in(data, ENVELOPE, NOW)
 
 
 @given(
@@ -253,7 +254,7 @@ def test_whatever_comes_is_events_or_a_value_error(body, content_type):
     data = body if isinstance(body, bytes) else body.encode()
     for read in (
         partial(events_in, body, content_type, NOW),
-        partial(events_in_envelope, data, NOW),
+        partial(events_in, data, ENVELOPE, NOW),
     ):
         with contextlib.suppress(ValueError):
             assert isinstance(read(), list)
@@ -321,7 +322,7 @@ def test_odd_text_is_replaced_and_costs_no_event(field, odd, write, kind):
 
 def test_an_odd_name_of_a_worker_in_the_envelope_costs_no_event():
     envelope = {"body": json.dumps(RECEIVED), "headers": {"hostname": "w\udc80"}}
-    assert events_in_envelope(json.dumps(envelope).encode(), NOW) == events_of(RECEIVED)
+    assert events_in(json.dumps(envelope).encode(), ENVELOPE, NOW) == events_of(RECEIVED)
 
 
 def test_a_wrong_field_costs_only_itself_and_what_is_no_event_is_counted():
@@ -359,7 +360,7 @@ def test_an_envelope_that_is_too_large_is_not_opened(monkeypatch):
     monkeypatch.setattr("cyme.brokers.events.decoding.MESSAGE_BYTES_MAX", 100)
     data = json.dumps({"body": "[]", "headers": {"padding": "x" * 200}}).encode()
     with pytest.raises(ValueError, match=f"a message of {len(data)} bytes"):
-        events_in_envelope(data, NOW)
+        events_in(data, ENVELOPE, NOW)
 
 
 def test_an_empty_batch_has_no_events_and_a_batch_of_other_things_is_unreadable():

@@ -11,19 +11,26 @@ def written(elements):
     return b"*%d\r\n%s" % (len(parts), b"".join(parts))
 
 
-@given(st.lists(st.lists(st.binary(max_size=50), max_size=5), max_size=8), st.integers(1, 20))
-def test_wherever_bytes_are_cut_the_replies_are_the_same(replies_sent, size):
-    data = b"".join(map(written, replies_sent))
-    cutter = Replies()
+def message(data):
+    return written([b"pmessage", b"/0.celeryev/*", b"/0.celeryev/task.started", data])
+
+
+DATA = st.binary(max_size=50) | st.sampled_from([b"\r\n", message(b"inner")])
+
+
+@given(st.lists(DATA | st.lists(DATA, max_size=5), max_size=8), st.integers(1, 200))
+def test_wherever_bytes_are_cut_the_messages_are_the_same(sent, size):
+    data = b"".join(written(each) if isinstance(each, list) else message(each) for each in sent)
+    replies = Replies()
     found = []
     for at in range(0, len(data), size):
-        found += cutter.take(data[at : at + size])
-    assert found == replies_sent
+        found += replies.messages_in(data[at : at + size])
+    assert found == [each for each in sent if isinstance(each, bytes)]
 
 
 def test_numbers_and_nothing_are_elements_too():
     data = b"*4\r\n$10\r\npsubscribe\r\n:1\r\n$-1\r\n$0\r\n\r\n"
-    assert Replies().take(data) == [[b"psubscribe", b"1", b"", b""]]
+    assert Replies().messages_in(data + message(b"{}")) == [b"{}"]
 
 
 @pytest.mark.parametrize(
@@ -32,15 +39,15 @@ def test_numbers_and_nothing_are_elements_too():
 )
 def test_what_is_no_reply_to_a_subscriber_is_refused(data):
     with pytest.raises(ValueError, match=r"."):
-        Replies().take(data)
+        Replies().messages_in(data)
 
 
 def test_a_reply_has_an_end(monkeypatch):
     monkeypatch.setattr(redis_protocol, "REPLY_BYTES_MAX", 100)
     with pytest.raises(ValueError, match="more than 100"):
-        Replies().take(b"*1" + b"0" * 200)
+        Replies().messages_in(b"*1" + b"0" * 200)
 
 
 def test_a_refusal_has_the_words_of_the_server():
     with pytest.raises(redis_protocol.ErrorReply, match=r"^NOPERM no channel$"):
-        Replies().take(b"-NOPERM no channel\r\n")
+        Replies().messages_in(b"-NOPERM no channel\r\n")

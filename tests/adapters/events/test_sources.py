@@ -46,9 +46,9 @@ def backlog(heard, clock):
 
 
 def test_a_gap_is_reported_at_its_place(backlog, heard):
-    backlog.put(event("a"), JSON)
+    backlog.put([event("a")], JSON)
     backlog.put_gap()
-    backlog.put(event("b"), JSON)
+    backlog.put([event("b")], JSON)
     backlog.work(ENDLESS)
     assert heard == ["a", "lost 1", "b"]
 
@@ -56,7 +56,7 @@ def test_a_gap_is_reported_at_its_place(backlog, heard):
 def test_the_rest_of_a_backlog_waits_for_the_next_slice(backlog, heard, monkeypatch):
     monkeypatch.setattr(intake, "TAKEN_BYTES", 1)
     for uuid in "ab":
-        backlog.put(event(uuid), JSON)
+        backlog.put([event(uuid)], JSON)
     backlog.work(brief_slices())
     assert (heard, backlog.has_backlog) == (["a"], True)
 

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from cyme.brokers.events.decoding import events_in
 from cyme.brokers.keys import broker_key
 from cyme.models.access import Caller, Role
 from cyme.models.running_workers import Announcement, WorkerProfile
 from tests.api.branch import ADMIN, TOKENS
+from tests.support.events import events_in
 
 NODE = "c@shared"
 

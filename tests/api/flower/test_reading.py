@@ -5,13 +5,13 @@ import json
 import pytest
 
 from cyme.api.flower.search import BadQuery, compiled
-from cyme.brokers.events.decoding import events_in
 from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
 from cyme.monitoring.vitals import TaskSighting
 from tests.api.branch import ADMIN
 from tests.api.test_watched_workers import NODE
 from tests.doubles import spy, stub
+from tests.support.events import events_in
 
 TASK = TaskSighting(
     uuid="id-1", name="shop.Pay", state="SUCCESS", args="('a \"b\" (c)',)", kwargs="{'user': 71}"

@@ -101,6 +101,7 @@ def test_what_is_no_event_is_counted_and_passed_over(listen, new_publisher):
 @pytest.mark.long
 def test_what_is_too_much_is_left_out_and_counted(listen, new_publisher, monkeypatch):
     monkeypatch.setattr(intake, "BACKLOG_BYTES_MAX", 20_000)
+    monkeypatch.setattr(subscription, "RECEIVED_BYTES_MAX", 4_000)
     monkeypatch.setattr(amqp, "WAITING_MAX", 50)
     monkeypatch.setattr(amqp, "WINDOW", 5)
     monkeypatch.setattr(amqp, "BACKLOG_POLL_S", 0.0)
@@ -138,7 +139,7 @@ def test_a_backlog_reports_its_size_and_drops_its_oldest_messages(monkeypatch):
     hearing, slices = Hearing(), TimeSlices(slice_s=0.0)
     backlog = Intake(hearing)
     for number in range(100):
-        backlog.put(f'{{"type": "task-started", "uuid": "{number}"}}', None)
+        backlog.put([f'{{"type": "task-started", "uuid": "{number}"}}'], None)
     backlog.work(slices)
     assert len(hearing.events) == 1  # the slice is over
     backlog.finish(slices, 60.0)
@@ -228,7 +229,9 @@ def test_huge_texts_are_kept_and_do_not_fill_the_backlog(monkeypatch):
     hearing = Hearing()
     backlog = Intake(hearing)
     for size in (1, 5_000_000, 1):
-        backlog.put(json.dumps({"type": "task-failed", "uuid": "u", "exception": "x" * size}), None)
+        backlog.put(
+            [json.dumps({"type": "task-failed", "uuid": "u", "exception": "x" * size})], None
+        )
     backlog.finish(TimeSlices(), 60.0)
     assert [len(each.unmasked.exception) for each in hearing.events] == [
         1,

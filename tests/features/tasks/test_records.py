@@ -5,7 +5,6 @@ import json
 import pytest
 from msgspec import structs
 
-from cyme.brokers.events.decoding import events_in
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.text.arguments import Unmasked
 from tests.controller.house import BROKER
@@ -13,6 +12,7 @@ from tests.features.tasks.test_attempts import forget
 from tests.features.tasks.test_task_search import town  # noqa: F401 - a fixture
 from tests.monitoring.collecting import collector, task_event
 from tests.support import WALL_S
+from tests.support.events import events_in
 
 # ruff: noqa: F811
 

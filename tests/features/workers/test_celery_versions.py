@@ -3,11 +3,11 @@
 import json
 
 from cyme.brokers.answers import announcement
-from cyme.brokers.events.decoding import events_in
 from cyme.models.application import Application
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY
 from tests.controller.house import BROKER
 from tests.controller.town import put
+from tests.support.events import events_in
 
 
 def subjects(house):

@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from cyme.brokers.events.decoding import events_in
 from cyme.brokers.keys import broker_key
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, Namesakes, Presence, WorkerProfile
@@ -13,6 +12,7 @@ from cyme.monitoring.watched_apps import NAMESAKES_MAX
 from cyme.worker_protocol.arguments import DEEP_ADDITION, DEEP_S
 from tests.controller.house import BROKER
 from tests.features.workers.fleet import NODE
+from tests.support.events import events_in
 
 OTHER_DATABASE = Broker(BROKER.url.rpartition("/")[0] + "/2")
 
