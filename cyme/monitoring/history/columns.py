@@ -6,8 +6,9 @@ import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
-from operator import attrgetter
 from typing import Any, Final, NamedTuple
+
+from msgspec.structs import astuple
 
 from cyme.models.task_events import Try, location_in
 from cyme.models.tasks import TaskState
@@ -103,9 +104,11 @@ def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, Sequence[Any]]:
 
     Each null takes time in a statement, and most tasks have few of the fields.
     """
+    all_values = zip(*map(astuple, tasks), strict=True)
+    by_field = dict(zip(TaskSighting.__struct_fields__, all_values, strict=False))
     columns = {}
     for name, declaration in _IN_TASKS.items():
-        values = list(map(attrgetter(name), tasks))
+        values = by_field.get(name, ())
         if not any(values) and (declaration.kind not in _MEASURES or set(values) <= {None}):
             continue
         if name == "outer_group":  # null stands for the group itself

@@ -14,7 +14,7 @@ import json
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from itertools import chain
+from itertools import chain, compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -28,6 +28,7 @@ from cyme.monitoring.history.columns import (
     sighting,
     text_id,
 )
+from cyme.monitoring.history.words import indexed_text
 from cyme.monitoring.listing.merging import completed, is_outdated, lacks_beginning
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
@@ -98,7 +99,8 @@ WHERE state NOT IN ('SUCCESS', 'FAILURE')
 """
 
 
-def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
+def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> dict[int, str]:
+    """Write tasks, and return the texts that the index of words must get, by their positions."""
     begun = _with_open_rows(db, tasks)
     joined = (_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks)
     whole = [task for task in joined if task is not None]
@@ -108,11 +110,15 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     columns["labels"] = [ids[_labels_of(task)] for task in whole]
     positions = [position_of(task.at, task.uuid) for task in whole]
     columns["position"] = positions
+    texts = list(map(indexed_text, whole))
+    if any(texts):
+        columns["is_indexed"] = [1 if each else None for each in texts]
     uncounted = _place(db, positions, columns.get("uuid", ()))
     rows = zip(*columns.values(), strict=True)
     execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(columns)}) VALUES {{}}", rows)
     _write_due_times(db, positions, whole)
     db.execute(_COUNT, (json.dumps(uncounted),))
+    return dict(compress(zip(positions, texts, strict=True), texts))
 
 
 def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:

@@ -18,15 +18,17 @@ from __future__ import annotations
 import re
 import sqlite3
 import string
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import cache
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
 
 from cyme.monitoring.positions import POSITION_MAX, moment_at
 from cyme.monitoring.values.matching import folded
+from cyme.monitoring.vitals import TaskSighting
 
 #: A full history has about this many parts. In a quiet one, a part covers this share of its age.
 PARTS: Final = 32
@@ -51,6 +53,8 @@ coalesce((SELECT text FROM texts WHERE id = tasks.exception), '') || char(10)
 || char(10) || coalesce(args, '') || char(10) || coalesce(kwargs, '')
 || char(10) || coalesce(result, '')
 """
+
+_texts_of: Final = attrgetter("exception", "url", "args", "kwargs", "result")
 
 HAS_TEXT: Final = "coalesce(args, kwargs, result, exception, url) IS NOT NULL"
 UNINDEXED: Final = f"is_indexed IS NULL AND {HAS_TEXT}"
@@ -77,10 +81,14 @@ CREATE VIRTUAL TABLE words_{} USING fts5(
 """
 
 _NEWEST_UNINDEXED: Final = f"""
-SELECT json_group_array(json_array(position, text)) FROM (
+SELECT json_group_object(CAST(position AS TEXT), text) FROM (
     SELECT position, {WHOLE_TEXT} AS text FROM tasks
-    WHERE {UNINDEXED} AND position >= ? AND position < ? ORDER BY position DESC LIMIT ?
+    WHERE {UNINDEXED} ORDER BY position DESC LIMIT ?
 )
+"""
+
+_MARK_INDEXED: Final = """
+UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))
 """
 
 
@@ -121,36 +129,49 @@ class WordWriter:
     def __init__(self) -> None:
         self.is_behind = False
 
-    def write(self, db: sqlite3.Connection, added: int, *, kept_s: float, bytes_max: int) -> None:
-        """Index the tasks that were just added, and some earlier ones."""
+    def write(
+        self, db: sqlite3.Connection, added: Mapping[int, str], *, kept_s: float, bytes_max: int
+    ) -> None:
+        """Index the texts of the tasks that were just added, by position, and some earlier ones."""
         # Not among the tables, because a large file would keep the branch from starting.
         db.execute(f"CREATE INDEX IF NOT EXISTS unindexed ON tasks (position) WHERE {UNINDEXED}")
         db.execute(f"CREATE INDEX IF NOT EXISTS with_gap ON tasks (position) WHERE {WITH_GAP}")
         if not has_fts5():
             return
         chars_max = max(PART_CHARS_MIN, bytes_max // PARTS)
-        left = added + CAUGHT_UP_MAX
-        while left > 0:
-            count = _index_some(db, chars_max, kept_s / PARTS)
-            if not count:
-                break
-            left -= count
+        _index(db, added, chars_max, kept_s / PARTS)
+        left = CAUGHT_UP_MAX
+        while left > 0 and (earlier := _newest_unindexed(db)):
+            _index(db, earlier, chars_max, kept_s / PARTS)
+            db.execute(_MARK_INDEXED, (_json(list(earlier)),))
+            left -= len(earlier)
         self.is_behind = left <= 0
 
 
-def _index_some(db: sqlite3.Connection, chars_max: int, span_s: float) -> int:
-    """Index the newest tasks that need it, and return their number."""
+def indexed_text(task: TaskSighting) -> str:
+    """Return what the index will have of a task; empty for nothing. See ``WHOLE_TEXT``."""
+    return "\n".join(filter(None, _texts_of(task))) if has_fts5() else ""
+
+
+def _index(db: sqlite3.Connection, texts: Mapping[int, str], chars_max: int, span_s: float) -> None:
+    tasks = sorted(texts.items(), reverse=True)
+    done = 0
+    while done < len(tasks):
+        done += _index_some(db, tasks[done : done + TASKS_AT_ONCE], chars_max, span_s)
+
+
+def _index_some(
+    db: sqlite3.Connection, tasks: list[tuple[int, str]], chars_max: int, span_s: float
+) -> int:
+    """Add the first of some tasks to a part, and return their number. The newest is first."""
     known = parts(db)
     oldest = min(known, key=lambda each: each.first, default=None)
     # Old tasks stay out of the newest part, where their words would outlive them for long.
     border = 0 if oldest is None else oldest.first
-    part = known[0] if known else None
-    tasks = _newest_unindexed(db, border, POSITION_MAX)
-    if not tasks:
-        part = oldest
-        tasks = _newest_unindexed(db, 0, border)
-    if not tasks:
-        return 0
+    part = oldest
+    if newer := [each for each in tasks if each[0] >= border]:
+        tasks = newer
+        part = known[0] if known else None
     newest, _ = tasks[0]
     if part is None or part.chars >= chars_max or _span_with_s(part, newest) > span_s:
         part = _new_part(db, newest)
@@ -172,9 +193,9 @@ def _span_with_s(part: Part, position: int) -> float:
     return moment_at(part.last) - moment_at(position) if position < part.first else 0.0
 
 
-def _newest_unindexed(db: sqlite3.Connection, first: int, until: int) -> list[tuple[int, str]]:
-    (tasks,) = db.execute(_NEWEST_UNINDEXED, (first, until, TASKS_AT_ONCE)).fetchone()
-    return sorted(msgspec.json.decode(tasks, type=list[tuple[int, str]]), reverse=True)
+def _newest_unindexed(db: sqlite3.Connection) -> dict[int, str]:
+    (texts,) = db.execute(_NEWEST_UNINDEXED, (TASKS_AT_ONCE,)).fetchone()
+    return msgspec.json.decode(texts, type=dict[int, str])
 
 
 def _new_part(db: sqlite3.Connection, position: int) -> Part:
@@ -199,10 +220,6 @@ def _add(db: sqlite3.Connection, part: Part, tasks: Sequence[tuple[int, str]], c
         "INSERT INTO vocabulary SELECT value, ? FROM json_each(?) WHERE true"
         " ON CONFLICT (word) DO UPDATE SET last = excluded.last WHERE last < excluded.last",
         (last, _json(words)),
-    )
-    db.execute(
-        "UPDATE tasks SET is_indexed = 1 WHERE position IN (SELECT value FROM json_each(?))",
-        (_json(positions),),
     )
     db.execute(
         "UPDATE word_parts SET first = min(first, ?), last = max(last, ?), chars = ? WHERE id = ?",

@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import shutil
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -79,12 +79,12 @@ class HistoryWriter:
             target = max(self.bytes_max, bounds.used_bytes(db) - bounds.STEP_BYTES)
             first(db)
             self._performance.write(db, runs, expiry_now)
-            rows.write(db, tasks)
+            texts = rows.write(db, tasks)
             if queues is not None:
                 self._write_depths(db, now, queues)
             pruned_max = max(bounds.PRUNED_MIN, 2 * len(tasks))
             self._bounds.expire(db, expiry_now, self.kept_s, pruned_max)
-            self._index(db, len(tasks))
+            self._index(db, texts)
             self._bounds.make_room(db, target=target, room=self.bytes_max)
 
     def expire(self, now: float) -> bool:
@@ -92,13 +92,13 @@ class HistoryWriter:
         with self._transaction() as db:
             self._performance.write(db, (), now)
             removed = self._bounds.expire(db, now, self.kept_s, bounds.PRUNED_IN_UPKEEP)
-            self._index(db, 0)
+            self._index(db, {})
         bounds.free_pages(db)
         return not (
             removed == bounds.PRUNED_IN_UPKEEP or self.is_behind or self._bounds.is_sweeping
         )
 
-    def _index(self, db: sqlite3.Connection, added: int) -> None:
+    def _index(self, db: sqlite3.Connection, added: Mapping[int, str]) -> None:
         self._words.write(db, added, kept_s=self.kept_s, bytes_max=self.bytes_max)
 
     def shrink(self, excess: int, room: int) -> None:
