@@ -15,7 +15,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from math import exp, log
 from typing import Final
 
@@ -69,10 +69,6 @@ class Tally(Struct):
             self.count + other.count, self.outliers + other.outliers, self.log_sum + other.log_sum
         )
 
-    def count_ordinary(self, values: Sequence[float]) -> None:
-        self.count += len(values)
-        self.log_sum += sum([log(each) if each > _LEAST else _LOG_LEAST for each in values])
-
     def halved(self) -> Tally:
         return Tally(self.count / 2, self.outliers / 2, self.log_sum / 2)
 
@@ -110,29 +106,21 @@ class Baseline(Struct):
     _ordinary: int = 0  # the samples since the latest outlier
     _aged_at: float = 0.0
 
-    def measure(self, value: float, now: float, *, margin: float = 0.0) -> None:
-        """Add a value. An outlier is several times the typical one, and ``margin`` more."""
-        usual = self.usual
-        is_outlier = (
-            value > margin
-            and usual.count >= SAMPLES_MIN
-            and value > FACTOR * usual.typical + margin
-        )
-        self.add(now, is_outlier=is_outlier, logarithm=log(max(value, _LEAST)))
-
-    def measure_all(self, values: Sequence[float], now: float, *, margin: float = 0.0) -> None:
-        """Add values, with the same result as ``measure`` for each."""
-        if not values:
-            return
-        usual = self.usual
-        # The typical value cannot fall below the least one that is added.
-        least = min(usual.typical, *values)
-        are_ordinary = max(values) <= FACTOR * least + margin
-        if are_ordinary and not self.recent.count and now - self._aged_at <= DAY_S:
-            usual.count_ordinary(values)
-            return
+    def measure(self, values: Iterable[float], now: float, margin: float = 0.0) -> None:
+        """Add values. An outlier is several times the typical one, and ``margin`` more."""
         for value in values:
-            self.measure(value, now, margin=margin)
+            usual = self.usual
+            is_outlier = (
+                value > margin
+                and usual.count >= SAMPLES_MIN
+                and value > FACTOR * usual.typical + margin
+            )
+            logarithm = log(value) if value > _LEAST else _LOG_LEAST
+            if is_outlier or self.recent.count or now - self._aged_at > DAY_S:
+                self.add(now, is_outlier=is_outlier, logarithm=logarithm)
+            else:  # nearly all are ordinary
+                usual.count += 1
+                usual.log_sum += logarithm
 
     def add(self, now: float, *, is_outlier: bool, logarithm: float = 0.0) -> None:
         if now - self._aged_at > DAY_S:

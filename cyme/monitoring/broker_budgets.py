@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from math import inf
 from typing import Final
 
@@ -45,8 +46,8 @@ class BrokerBudgets(PeriodicTask):
         super().stop(timeout_s)
         self._checks.kill(timeout=timeout_s)
 
-    def note(self, _task: object, event: TaskEvent) -> None:
-        if event.kind is FAILED:
+    def note(self, _task: object, events: Sequence[TaskEvent]) -> None:
+        if events[-1].kind is FAILED:
             if not self._do_tasks_fail():
                 self.wake()
             self._failed_at = self._clock.monotonic()

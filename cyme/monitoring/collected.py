@@ -56,8 +56,8 @@ EXPIRY_PERIOD_S: Final = 30.0
 #: A node, a kind of event, and the time of the last such event by the node's clock.
 LastEvents = list[tuple[str, str, float]]
 
-#: Called with a task and its latest event. It must neither wait nor raise.
-TaskFollower = Callable[[SeenTask, TaskEvent], None]
+#: Called with a task and its new events, the latest last. It must neither wait nor raise.
+TaskFollower = Callable[[SeenTask, Sequence[TaskEvent]], None]
 
 #: Tasks that are ``alike``, each with its latest event. These events are of one kind.
 Reported = Sequence[tuple[SeenTask, TaskEvent]]
@@ -236,15 +236,14 @@ class Collected:
             self.record([(task, ends[task.uuid]) for task in some], now, False)
         for follow in self.followers:
             for task, events in zip(tasks, successes, strict=True):
-                for event in events:
-                    follow(task, event)
+                follow(task, events)
 
     def _enter_event(self, event: TaskEvent, now: float, is_biased: bool) -> None:
         self._take_back(event.uuid)
         if task := self.ledger.take(event, now):
             self.record([(task, event)], now, is_biased)
             for follow in self.followers:
-                follow(task, event)
+                follow(task, [event])
             if not task.name and self._ends_evicted_task(event):
                 since = now - self.lag_s - IN_FLIGHT_S
                 self.history.note_loss(Span(since, now, Reason.DROPPED.value, self.key))

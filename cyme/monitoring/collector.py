@@ -89,7 +89,7 @@ class Collecting(PeriodicTask):
     """Keeps the ledgers of the brokers for which this branch is the event leader.
 
     Attributes:
-        followers: Called with each task event and the updated task.
+        followers: Called with each updated task and its new events.
     """
 
     def __init__(

@@ -15,10 +15,9 @@ class Histogram:
         self.total = 0.0
         self._counts = [0] * (len(self.bounds) + 1)
 
-    def observe(self, *values: float) -> None:
-        for value in values:
-            self._counts[bisect_left(self.bounds, value)] += 1
-        self.total += sum(values)
+    def observe(self, value: float) -> None:
+        self._counts[bisect_left(self.bounds, value)] += 1
+        self.total += value
 
     def up_to(self) -> list[int]:
         """Return the cumulative count for each bound, followed by the total count."""

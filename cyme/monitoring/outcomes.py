@@ -112,7 +112,7 @@ class NameOutcomes(Struct):
             self._paced = 1
             self._paced_at = now
         elif abs(now - self._paced_at) >= PACE_S:  # the clock may have been set back
-            self.pace.measure((self.arrivals - self._paced) / abs(now - self._paced_at), now)
+            self.pace.measure([(self.arrivals - self._paced) / abs(now - self._paced_at)], now)
             self._paced = self.arrivals
             self._paced_at = now
             self.longest_gap_s = max(self.longest_gap_s, now - self.arrived_at)
@@ -194,7 +194,7 @@ class Outcomes:
                 self.not_run.pop(task.uuid, None)
                 self.failed.pop(task.uuid, None)
         if name := tasks[0].name:
-            stats = self._of(name)
+            stats = self.by_name.get(name) or self._of(name)
             for task in tasks if stats.casualties else ():
                 stats.casualties.pop(task.uuid, None)
             self._received(stats, tasks[-1], now)
@@ -254,7 +254,7 @@ class Outcomes:
             since = task.sent_at or task.received_at
             if since and task.started_at and not (task.has_eta or task.retries or task.parked_at):
                 waits_s.append(task.started_at - since)
-        stats.wait_s.measure_all(waits_s, now, margin=WAIT_MARGIN_S)
+        stats.wait_s.measure(waits_s, now, WAIT_MARGIN_S)
 
     def _succeeded(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:
         self._all_succeeded(stats, [task], now)
@@ -263,7 +263,7 @@ class Outcomes:
         stats.succeeded += len(tasks)
         stats.succeeded_at = now
         if runs_s := [task.runtime_s for task in tasks if task.runtime_s is not None]:
-            stats.run_s.measure_all(runs_s, now, margin=RUN_MARGIN_S)
+            stats.run_s.measure(runs_s, now, RUN_MARGIN_S)
             self._add_runs(tasks[0], runs_s, now)
 
     def _failed(self, stats: NameOutcomes, task: SeenTask, now: float) -> None:

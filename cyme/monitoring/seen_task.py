@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterable, Sequence
 from functools import lru_cache
-from itertools import pairwise
+from itertools import compress, pairwise
 from operator import attrgetter
 from typing import Any, Final
 
@@ -327,8 +327,9 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
         """Return the task as a ``TaskSighting``."""
-        recorded = zip(_LISTED, _listed(self), strict=True)
-        values = {name: it for name, it in recorded if it is not None and it != ""}
+        recorded = _listed(self)
+        values = dict(compress(zip(_LISTED, recorded, strict=True), recorded))  # no empty ones
+        values["runtime_s"] = self.runtime_s  # it may be zero
         values["app"] = self.app or app
         values["instance"] = instance
         values["state"] = self.state

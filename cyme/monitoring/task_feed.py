@@ -7,7 +7,7 @@ the events.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import gevent
@@ -109,9 +109,11 @@ class TaskFeed:
             self._wanted_until = None
         return self._wanted_until is not None
 
-    def put(self, task: SeenTask, event: TaskEvent) -> None:
-        """Pass an event on if a client watches and the rate limit allows it."""
-        if self._wanted_until is not None and self.is_wanted:  # the first test is cheaper
+    def put(self, task: SeenTask, events: Sequence[TaskEvent]) -> None:
+        """Pass events on if a client watches and the rate limit allows it."""
+        if self._wanted_until is None or not self.is_wanted:  # the first test is cheaper
+            return
+        for event in events:
             self._seq += 1
             if self._rate.take(self._clock.monotonic()):
                 self._kept.append(self._event_of(task, event))

@@ -49,6 +49,12 @@ RUNTIME_BUCKETS_S: Final = (
     *(1.0, 2.5, 5.0, 7.5, 10.0),
 )
 
+#: At most this many different events wait to enter the counters.
+PENDING_MAX: Final = 5_000
+
+#: An event by the label of its name, its queue, its node, its kind and the label of its error.
+_Event = tuple[str, str, str, TaskEventKind, str]
+
 #: Histograms of durations, by task name and queue.
 Durations = dict[tuple[str, str], Histogram]
 
@@ -61,7 +67,9 @@ class TaskMetrics:
     """
 
     def __init__(self) -> None:
-        self.counters = TaskCounts()
+        self._counters = TaskCounts()
+        #: Events that ``counters`` does not have yet. Equal ones enter it together.
+        self._pending: defaultdict[_Event, int] = defaultdict(int)
         self.runtimes: Durations = {}
         self.waits: Durations = {}
         self.usage: dict[str, UsageCounters] = {}  # by name
@@ -69,6 +77,19 @@ class TaskMetrics:
         #: worker only the sender reports it, and the worker's ``received`` often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._labels: defaultdict[str, dict[str, str]] = defaultdict(dict)
+
+    @property
+    def counters(self) -> TaskCounts:
+        """The counts of all events so far."""
+        self._add_pending()
+        return self._counters
+
+    def _add_pending(self) -> None:
+        for (name, queue, node, kind, error), count in self._pending.items():
+            who = _sender(node) if kind is SENT else node
+            key = name, who, self._label("queue", queue, QUEUES_MAX), kind, error
+            self._counters.add(key, queue, count)
+        self._pending.clear()
 
     def await_queue(self, tasks: Iterable[SeenTask], now: float) -> None:
         self._unplaced.extend((now, task) for task in tasks)
@@ -86,38 +107,29 @@ class TaskMetrics:
     def count(self, tasks: Sequence[SeenTask]) -> None:
         """Count the uncounted events of tasks that are ``alike``."""
         name = self._label("name", tasks[0].name or UNKNOWN, NAMES_MAX)
-        queue = self._label("queue", tasks[0].queue, QUEUES_MAX)
-        self._measure(tasks, name, queue)
-        counts: dict[tuple[str, TaskEventKind, str], int] = {}
-        for task in tasks:
-            for event in task.uncounted:
-                key = event.node, event.kind, event.exception
-                counts[key] = counts.get(key, 0) + 1
-            task.uncounted = ()
-        for (node, kind, exception), count in counts.items():
-            who = _sender(node) if kind is SENT else node
-            error = self.error_label(exception) if kind is FAILED else ""
-            self.counters.add((name, who, queue, kind, error), tasks[0].queue, count)
-
-    def _measure(self, tasks: Sequence[SeenTask], name: str, queue: str) -> None:
+        queue = tasks[0].queue
+        labels = name, self._label("queue", queue, QUEUES_MAX)
+        pending = self._pending
         usages = []
-        runtimes_s = []
-        waits_s = []
         for task in tasks:
             for event in task.uncounted:
+                kind = event.kind
+                error = self.error_label(event.exception) if kind is FAILED else ""
+                pending[name, queue, event.node, kind, error] += 1
                 if event.usage is not None:
                     usages.append(event.usage)
-                if event.kind is SUCCEEDED and event.runtime_s is not None:
-                    runtimes_s.append(event.runtime_s)
-                elif event.kind is STARTED and (due_at := task.times_of(event)[0]) is not None:
-                    # The clocks of the sender and the worker may differ.
-                    waits_s.append(max(0.0, event.at - due_at))
-                elif event.kind is SENT and task.started_at and _reveals_wait(task):
-                    waits_s.append(max(0.0, task.started_at - event.at))
+                if kind is SUCCEEDED and event.runtime_s is not None:
+                    _histogram(self.runtimes, labels).observe(event.runtime_s)
+                # The clocks of the sender and the worker may differ, so a wait may seem negative.
+                elif kind is STARTED and (due_at := task.times_of(event)[0]) is not None:
+                    _histogram(self.waits, labels).observe(max(0.0, event.at - due_at))
+                elif kind is SENT and task.started_at and _reveals_wait(task):
+                    _histogram(self.waits, labels).observe(max(0.0, task.started_at - event.at))
+            task.uncounted = ()
         if usages:
             self._usage_of(name).add(usages)
-        _observe(self.runtimes, (name, queue), runtimes_s)
-        _observe(self.waits, (name, queue), waits_s)
+        if len(pending) > PENDING_MAX:
+            self._add_pending()
 
     def error_label(self, exception: str) -> str:
         return self._label("exception", exception_class(exception), EXCEPTIONS_MAX)
@@ -137,8 +149,8 @@ class TaskMetrics:
 
     def free_labels(self) -> None:
         """Forget the values that no counter and no histogram has any more."""
+        counted = [(each.name, each.queue, each.exception) for each in self.counts()]
         self._labels.clear()
-        counted = ((each.name, each.queue, each.exception) for each in self.counts())
         timed = ((name, queue, "") for name, queue in (*self.runtimes, *self.waits))
         for labels in {*counted, *timed}:
             for kind, value in zip(("name", "queue", "exception"), labels, strict=True):
@@ -175,11 +187,9 @@ def _reveals_wait(task: SeenTask) -> bool:
     return len(events) == 1 and not (task.retries or task.has_eta or is_sent_again)
 
 
-def _observe(durations: Durations, key: tuple[str, str], took_s: Sequence[float]) -> None:
-    if not took_s:
-        return
-    if key not in durations and len(durations) >= RUNTIME_ROWS_MAX:
-        key = (OTHER, OTHER)
-    if key not in durations:
-        durations[key] = Histogram(RUNTIME_BUCKETS_S)
-    durations[key].observe(*took_s)
+def _histogram(durations: Durations, labels: tuple[str, str]) -> Histogram:
+    if labels not in durations:
+        labels = labels if len(durations) < RUNTIME_ROWS_MAX else (OTHER, OTHER)
+    if labels not in durations:
+        durations[labels] = Histogram(RUNTIME_BUCKETS_S)
+    return durations[labels]

@@ -170,10 +170,10 @@ class ArgumentMask(Struct, frozen=True, dict=True):
 
     def _has_key(self, text: str) -> bool:
         """Most texts have none, and need not be read. A part is far quicker to find than a key."""
-        text = text.lower()
+        plain = _plain(text)
         for stem in self._stems:
-            if stem in text:
-                return self._key.search(text) is not None
+            if stem in plain:
+                return self._key.search(text.lower()) is not None
         return False
 
     def _may_have_secrets(self, text: str, hidden: Collection[str] = ()) -> bool:
@@ -330,8 +330,13 @@ def _key_pattern(keys: tuple[str, ...]) -> re.Pattern[str]:
 @lru_cache(maxsize=256)
 def _stems_of(keys: tuple[str, ...]) -> tuple[str, ...]:
     """Return texts of which every key has one, however its words are joined."""
-    last_words = (re.split("[-_ ]", key.lower())[-1] for key in (*keys, *MASKED_KEYS))
-    return tuple({word[:4] for word in last_words})
+    last_words = (re.split("[-_ ]", key)[-1] for key in (*keys, *MASKED_KEYS))
+    return tuple({_plain(word)[:4] for word in last_words})
+
+
+def _plain(text: str) -> str:
+    """Return the ASCII characters of a text in lower case. Others take far longer to convert."""
+    return text.encode("ascii", "ignore").decode().lower()
 
 
 def _has_pair(content: str) -> bool:

@@ -17,7 +17,8 @@ ODD = 'a "b"\\n\n{ö},='
 @pytest.mark.parametrize("accept", ["", "application/openmetrics-text; version=1.0.0"])
 def test_the_text_is_that_of_the_library(accept):
     times = Histogram((0.5, 1.0))
-    times.observe(0.25, 3.0)
+    times.observe(0.25)
+    times.observe(3.0)
     own = [
         Family(counter("runs_total", "Runs", "name", "error"), [((ODD, "E"), 2), (("pay",), True)]),
         Family(gauge("age", "The age"), [((), inf)]),

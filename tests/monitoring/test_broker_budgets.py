@@ -34,11 +34,11 @@ def test_a_failure_causes_a_check_although_none_is_due(budgets, probe):
     eventually(lambda: probe.make_room.call_count == 1)
     assert budgets._pause_s() > 3000
     budgets.start()
-    budgets.note(None, Mock(spec=TaskEvent, kind=FAILED))
+    budgets.note(None, [Mock(spec=TaskEvent, kind=FAILED)])
     eventually(lambda: probe.make_room.call_count > 1)
     assert probe.note_failure.called
 
 
 def test_the_next_tick_is_soon_while_tasks_fail(budgets):
-    budgets.note(None, Mock(spec=TaskEvent, kind=FAILED))
+    budgets.note(None, [Mock(spec=TaskEvent, kind=FAILED)])
     assert budgets._pause_s() <= 2 * broker_budgets.TICK_S

@@ -42,7 +42,7 @@ class Heard:
 
     def hear(self, *events):
         for event in events:
-            self.feed.put(self.recents.take(event), event)
+            self.feed.put(self.recents.take(event), [event])
 
     def hear_of(self, *numbers):
         self.hear(*(task_event("received", f"u{number}", name="add") for number in numbers))

@@ -52,7 +52,7 @@ def playing(*faults, flows=(), once=None, code=None, **setup):
     with virtual_time() as clock, running(player := Player(day, clock)) as branch:
         player.install(workdir_of(0), Code(code or {}))
         events = []
-        branch.service.telemetry.follow(lambda _, event: events.append(event))
+        branch.service.telemetry.follow(lambda _, new: events.extend(new))
         yield player, branch, events
 
 

@@ -30,18 +30,19 @@ class EventCounters:
         self.rows: Latest[tuple[str, str], Row] = Latest(ROWS_MAX)
         self._bounds_s = tuple(sorted(set(bounds_s)))
 
-    def note(self, task: SeenTask, event: TaskEvent) -> None:
-        if event.kind in _UNCOUNTED or event.is_repeated:
-            return
-        key = (event.node, task.name)
-        if key in self.rows:
-            self.rows.move_to_end(key)
-        else:
-            self.rows[key] = Row(Counter(), Histogram(self._bounds_s))
-        row = self.rows[key]
-        row.events[event.kind] += 1
-        if event.runtime_s:
-            row.runtimes.observe(event.runtime_s)
+    def note(self, task: SeenTask, events: Sequence[TaskEvent]) -> None:
+        for event in events:
+            if event.kind in _UNCOUNTED or event.is_repeated:
+                continue
+            key = (event.node, task.name)
+            if key in self.rows:
+                self.rows.move_to_end(key)
+            else:
+                self.rows[key] = Row(Counter(), Histogram(self._bounds_s))
+            row = self.rows[key]
+            row.events[event.kind] += 1
+            if event.runtime_s:
+                row.runtimes.observe(event.runtime_s)
 
     def forget(self, nodes: Container[str]) -> None:
         for key in [key for key in self.rows if key[0] in nodes]:

@@ -288,20 +288,26 @@ class Accounts:
         return self._names.get((app, name)) or Account(app, name)
 
     def take_successes(
-        self, series: Series, queue: str, uuids: Sequence[str], now: float, group: str = ""
-    ) -> None:
-        """Record successful runs, with the same result as ``take`` for each."""
+        self, origin: Origin, queue: str, uuids: Sequence[str], now: float
+    ) -> tuple[Period, ...]:
+        """Record successful runs as ``take`` would, and return the periods that count them."""
+        series, group = origin
         app, name, release = series
         if not name:
-            return
-        retried = [uuid for uuid in uuids if uuid in self._retrying]
-        for uuid in retried:
-            self.take(Ending(series, uuid, queue=queue, group=group), now)
+            return ()
+        first_tries = len(uuids)
+        for uuid in uuids:
+            if uuid in self._retrying:
+                self.take(Ending(series, uuid, queue=queue, group=group), now)
+                first_tries -= 1
         record = self._record_to_change(app, name)
         record.add_queue(queue)
-        for period in record.counters(now, release, group):
-            period.succeeded += len(uuids) - len(retried)
-        record.end_streak()
+        periods = record.counters(now, release, group)
+        for period in periods:
+            period.succeeded += first_tries
+        if record.streak:
+            record.end_streak()
+        return periods
 
     def take(self, ending: Ending, now: float) -> None:
         if ending.is_retried and ending.exception in {"", WAITS}:
@@ -348,13 +354,17 @@ class Accounts:
             _subtract_rejection(record, earlier)
         return False
 
-    def add_work(self, origin: Origin, work: Work, now: float, *, queue: str = "") -> None:
+    def add_work(self, origin: Origin, work: Work, now: float) -> None:
+        for period in self.periods_to_change(origin, "", now):
+            period.work.add(work)
+
+    def periods_to_change(self, origin: Origin, queue: str, now: float) -> tuple[Period, ...]:
+        """Return the periods that count the work of this moment."""
         app, name, release = origin.series
         record = self._record_to_change(app, name)
         if queue:
             record.add_queue(queue)
-        for period in record.counters(now, release, origin.group):
-            period.work.add(work)
+        return record.counters(now, release, origin.group)
 
     def _record_to_change(self, app: str, name: str) -> Account:
         self._room.make(self._names.values())

@@ -34,8 +34,9 @@ from cyme.store.records import RecordStore
 
 _COUNTED: Final = ENDINGS | {TaskEventKind.REVOKED}
 
-#: Thousands of runs and parents keep the same series.
+#: Thousands of runs and parents keep the same series and the same origin.
 _series: Final = lru_cache(maxsize=4_096)(Series)
+_origin: Final = lru_cache(maxsize=4_096)(Origin)
 
 
 class RunCounter:
@@ -68,10 +69,10 @@ class RunCounter:
         label = task.release_of(event)
         app, release = self._release_of(worker, label)
         if release is not None:
-            self._count(reported, app, release, now, is_biased=is_biased)
+            self._count(reported, worker, app, release, now, is_biased=is_biased)
             return
         for task, event in reported:
-            enter = partial(self._count, [(copy(task), event)], is_biased=is_biased)
+            enter = partial(self._count, [(copy(task), event)], worker, is_biased=is_biased)
             self.attached_runs.put_off(UnnumberedRun(worker, app, label, now, enter))
 
     def take_ignored(self, task: SeenTask, now: float) -> None:
@@ -85,40 +86,54 @@ class RunCounter:
             enter(app, release, now)
 
     def _count(
-        self, reported: Reported, app: str, release: int, now: float, *, is_biased: bool
+        self,
+        reported: Reported,
+        worker: str,
+        app: str,
+        release: int,
+        now: float,
+        *,
+        is_biased: bool,
     ) -> None:
         first, first_event = reported[0]
+        series = _series(app, first.name, release)
         if not is_biased:  # without the successes, all tasks would seem to fail
-            group = self.attached_runs.group_of(_worker_of(first, first_event))
-            origin = Origin(_series(app, first.name, release), group)
-            self._count_endings(reported, origin, now)
-            self._work.take(reported, origin, now)
-            if first_event.kind in ENDINGS:
-                self._count_for_worker(reported, origin, now)
+            origin = _origin(series, self.attached_runs.group_of(worker))
+            if first_event.kind is SUCCEEDED:
+                self._count_successes(reported, origin, now)
+            else:
+                self._count_others(reported, origin, now)
         if first_event.kind in ENDS and first.name:
-            series = _series(first.app or app, first.name, release)
+            series = _series(first.app, first.name, release) if first.app else series
             for task, event in reported:
                 self.history.note_run(ended_run(task, event, series), task)
 
-    def _count_endings(self, reported: Reported, origin: Origin, now: float) -> None:
+    def _count_successes(self, reported: Reported, origin: Origin, now: float) -> None:
         first, first_event = reported[0]
+        app, name, release = origin.series
+        uuids = [task.uuid for task, _ in reported]
+        periods = self.accounts.take_successes(origin, first.queue, uuids, now)
+        self._work.take(reported, origin, now, periods)
+        worker = self.locate(first_event.node).instance or origin.group
+        runs = Interval(now, now, len(reported))
+        self.accounts.of(app, name).count_for_worker(worker, release, runs)
+
+    def _count_others(self, reported: Reported, origin: Origin, now: float) -> None:
+        _, first_event = reported[0]
         series, group = origin
-        if first_event.kind is SUCCEEDED:
-            uuids = [task.uuid for task, _ in reported]
-            self.accounts.take_successes(series, first.queue, uuids, now, group)
-        elif first_event.kind in ENDINGS:
+        if first_event.kind in ENDINGS:
             for task, event in reported:
                 ending = ending_of_event(task, event, series.app, series.release, group)
                 self.accounts.take(ending, now)
+            self._count_for_worker(reported, origin, now)
+        self._work.take(reported, origin, now)
 
     def _count_for_worker(self, reported: Reported, origin: Origin, now: float) -> None:
+        """Count the runs that have not succeeded."""
         _, first_event = reported[0]
         app, name, release = origin.series
         account = self.accounts.of(app, name or unregistered_name(first_event.exception))
         worker = self.locate(first_event.node).instance or origin.group
-        if first_event.kind is SUCCEEDED:
-            account.count_for_worker(worker, release, Interval(now, now, ended=len(reported)))
-            return
         is_retried = first_event.kind is RETRIED
         for task, _ in reported:
             key = task.uuid, worker, release, is_retried

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Final
 
 from cyme.models.task_events import Usage
@@ -20,8 +20,11 @@ class UsageCounters:
         self.peak_bytes = Histogram(PEAK_BOUNDS_BYTES)
         self.kept_bytes: int | None = None
 
-    def add(self, usages: Sequence[Usage]) -> None:
-        self.cpu_s.observe(*[it.cpu_s for it in usages if it.cpu_s is not None])
-        self.peak_bytes.observe(*[it.peak_bytes for it in usages if it.peak_bytes is not None])
-        if kept := [it.kept_bytes for it in usages if it.kept_bytes is not None]:
-            self.kept_bytes = (self.kept_bytes or 0) + sum(kept)
+    def add(self, usages: Iterable[Usage]) -> None:
+        for each in usages:
+            if each.cpu_s is not None:
+                self.cpu_s.observe(each.cpu_s)
+            if each.peak_bytes is not None:
+                self.peak_bytes.observe(each.peak_bytes)
+            if each.kept_bytes is not None:
+                self.kept_bytes = (self.kept_bytes or 0) + each.kept_bytes

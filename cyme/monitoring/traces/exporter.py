@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -51,8 +51,9 @@ class TraceExporter(PeriodicTask):
         self.export()
         self._outbox.stop(timeout_s)
 
-    def note(self, task: SeenTask, event: TaskEvent) -> None:
-        """Export a task soon if this event ends it; never waits."""
+    def note(self, task: SeenTask, events: Sequence[TaskEvent]) -> None:
+        """Export a task soon if its latest event ends it; never waits."""
+        event = events[-1]
         # The end of a task with an unknown outcome has no time.
         if task.is_over and event.kind is task.kind and event.kind is not UNKNOWN:
             self._waiting.append(replace(self._sighting(task), traceback=event.traceback or None))

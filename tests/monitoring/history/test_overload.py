@@ -65,7 +65,9 @@ def test_the_rows_of_successes_go_first_and_their_counts_reach_the_copy(town, si
 def test_successes_of_one_message_count_each_under_their_own_name(town, sink):
     names = ["add", "mul", "add", "add", "mul"]
     followed = []
-    town.leader.service.telemetry.follow(lambda task, event: followed.append((task.uuid, event)))
+    town.leader.service.telemetry.follow(
+        lambda task, new: followed.extend((task.uuid, each) for each in new)
+    )
     events = [
         task_event(kind, f"u{number}", 0.01 * number, **more)
         for number, name in enumerate(names)

@@ -35,7 +35,7 @@ def test_tasks_that_are_over_are_exported_some_at_a_time(monkeypatch):
             event = TaskEvent(
                 each, f"u{number}", "w1@b1", 100.0 + number, name=f"t{number}", traceback="why"
             )
-            traces.note(recents.take(event), event)
+            traces.note(recents.take(event), [event])
     traces.export()
     failed = [{"stringValue": "why"}]
     assert exported(outbox) == [[("t0", []), ("t1", failed)], [("t2", []), ("t3", failed)]]

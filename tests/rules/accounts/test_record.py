@@ -9,6 +9,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, call_in
 from cyme.monitoring.accounts import record
 from cyme.monitoring.accounts.endings import ending_of_event
 from cyme.monitoring.accounts.kinds import Nature, nature_of
+from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PARTS_MAX, PERIODS_MAX, joined
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.runs import Series
@@ -46,7 +47,7 @@ def test_successes_count_the_same_together_as_one_by_one(name, uuids):
     single, together = (Story().old(".K", name=name).old("k", name=name, uuid="r") for _ in "12")
     for uuid in uuids:
         single.old(".", every_s=0.0, name=name, uuid=uuid, queue="q")
-    together.record.take_successes(Series("shop", name, 0), "q", uuids, together.now)
+    together.record.take_successes(Origin(Series("shop", name, 0)), "q", uuids, together.now)
     assert list(together.record) == list(single.record)
 
 
@@ -55,7 +56,7 @@ def test_the_counts_of_groups_add_up_and_stay_bounded():
     for second in range(2 * PERIODS_MAX):
         for group in ("mail", "reports"):
             errors.take(record.Ending(series, "a", exception="KeyError()", group=group), second)
-        errors.take_successes(series, "q", "bcd", second, "mail")
+        errors.take_successes(Origin(series, "mail"), "q", "bcd", second)
     (pay,) = errors
     (whole,) = joined(pay.periods)
     seconds = 2 * PERIODS_MAX

@@ -165,7 +165,7 @@ def test_an_import_that_began_later_is_a_note_for_a_while():
 def test_batches_loops_and_disabled_schedules_end_without_a_finding():
     waited = NameOutcomes()
     for _ in range(50):
-        waited.wait_s.measure(2.0, NOW)
+        waited.wait_s.measure([2.0], NOW)
     even = NameOutcomes(arrivals=120, first_at=NOW, arrived_at=NOW + 120, longest_gap_s=1.1)
     assert absent().says(outcomes=waited) == "nothing"
     assert absent().says(outcomes=even) == "note"

@@ -24,7 +24,7 @@ def test_an_excursion_lasts_until_its_rate_is_nearly_usual():
 
 def test_values_that_come_together_have_the_sums_of_single_ones():
     together = Baseline(usual=Tally(10))
-    together.measure_all([1.0, 1.0], 1.0)
+    together.measure([1.0, 1.0], 1.0)
     assert together == Baseline(usual=Tally(12))
 
 
@@ -52,7 +52,7 @@ def test_samples_take_no_memory():
     tracemalloc.start()
     try:
         for number in range(1000):
-            baseline.measure(number % 7, 1.0)
+            baseline.measure([number % 7], 1.0)
         kept = tracemalloc.take_snapshot().filter_traces(
             [tracemalloc.Filter(True, "*baselines.py")]
         )

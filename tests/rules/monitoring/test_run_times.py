@@ -5,8 +5,6 @@ from statistics import geometric_mean
 
 import msgspec
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.work import Work
@@ -34,7 +32,7 @@ def test_an_account_a_baseline_and_the_history_have_one_typical_time(scale_s):
     work.add(work_of(runs_s[30:]))
     baseline = Baseline()
     for run_s in runs_s:
-        baseline.measure(run_s, 0.0)
+        baseline.measure([run_s], 0.0)
     typical_s = geometric_mean(runs_s)
     assert work.run_times.typical_s == pytest.approx(typical_s)
     assert baseline.usual.typical == pytest.approx(typical_s)
@@ -79,20 +77,6 @@ def test_an_account_has_the_run_times_of_a_span():
         [period] = account.counters(at, 0, "")
         period.work.count_success(run_s, None)
     assert account.run_times(15.0, 30.0).typical_s == pytest.approx(0.5)
-
-
-@given(st.lists(st.lists(st.sampled_from([0.0, 0.01, 0.1, 0.12, 0.2, 0.4, 5.0]), max_size=8)))
-def test_a_baseline_is_the_same_whether_its_values_come_alone_or_together(batches):
-    alone = Baseline()
-    together = Baseline()
-    for quarter, values in enumerate([[0.1] * 5, *batches]):
-        now = quarter * 6 * 3600.0
-        together.measure_all(values, now, margin=0.05)
-        for each in values:
-            alone.measure(each, now, margin=0.05)
-        for ours, theirs in ((together.usual, alone.usual), (together.recent, alone.recent)):
-            assert (ours.count, ours.outliers) == (theirs.count, theirs.outliers)
-            assert ours.typical == pytest.approx(theirs.typical)
 
 
 @pytest.mark.parametrize(("run_s", "bound_s"), [(0.0, 0.001), (1e12, 1e6)])
