@@ -34,7 +34,7 @@ def play(recording: Recording, *, is_simulated: bool = False) -> Played:
     with virtual_time(recording.began.at) as clock:
         scene = Player(recording.began.day, clock) if is_simulated else Replay(recording, clock)
         with running(scene) as branch:
-            branch.service.telemetry.follow(lambda _task, event: played.events.append(event))
+            branch.service.telemetry.follow(lambda _task, new: played.events.extend(new))
             for deploy, at, until in zip(deploys, moments, moments[1:], strict=False):
                 gevent.sleep(max(0.0, at - clock.wall()))
                 if deploy.defect and isinstance(scene, Player):

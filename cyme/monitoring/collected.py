@@ -322,6 +322,7 @@ class Collected:
         if self._is_relieved:
             return
         self.release()
+        self.enter(self._successes.release(0))
         now = self.clock.wall()
         self.ledger.note_shed(events, now)
         self._note_loss(Reason.BROKER_DROPPED if is_by_broker else Reason.EVENTS_DROPPED, now)

@@ -2,14 +2,20 @@
 
 Most tasks are received, started and ended by one worker at their first try. Such a *success* is
 also what a branch gives up first when it falls behind: it can drop the whole task, and leaves no
-task half recorded. Successes that follow each other pass as one list, so that the ledger can count
-them together. All other events pass unchanged, and those of one task keep their order.
+task half recorded. The successes of a burst pass as one list, so that the ledger can count them
+together. All other events pass unchanged.
+
+Laws:
+
+* the events of one task keep their order, and so do the ends of the tasks of one name. Otherwise
+  failures would seem to come in a row;
+* no event of a worker overtakes a success.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from typing import Final
 
@@ -17,6 +23,11 @@ from cyme.models.task_events import RECEIVED, SENT, STARTED, SUCCEEDED, TaskEven
 
 #: At most this many tasks wait for their ends. Beyond that, the oldest passes as single events.
 WAITING_MAX: Final = 50_000
+
+#: So many successes pass before their burst ends, because counting them holds the event loop.
+JOINED_MAX: Final = 300
+
+_BEGINNINGS: Final = frozenset({SENT, RECEIVED, STARTED})
 
 #: The events of a success: its ``sent`` if it has one, then its receipt, its start and its end.
 Success = list[TaskEvent]
@@ -51,6 +62,7 @@ class Successes:
     def __init__(self, is_known: Callable[[str], object]) -> None:
         self._is_known = is_known
         self._waiting: OrderedDict[str, list[TaskEvent]] = OrderedDict()
+        self._joined: dict[str, Success] = {}
         self._before_gap: dict[str, list[TaskEvent]] = {}
 
     def join(
@@ -61,26 +73,36 @@ class Successes:
         Args:
             is_last: Whether these events end a burst. Otherwise the rest may have further ends.
         """
-        joined: dict[str, Success] = {}
-        for each in self._join(events, released_max, joined, is_last=is_last):
+        names: dict[str, str] = {}  # only the first events of a task have its name
+        for each in self._join(events, released_max, is_last=is_last):
             if isinstance(each, list):
-                joined[each[0].uuid] = each
+                self._joined[each[0].uuid] = each
                 continue
-            # No failure may overtake a success, or the failures would seem to come in a row.
-            if joined:
-                yield list(joined.values())
-                joined.clear()
+            if isinstance(each, WorkerEvent) or each.uuid in self._joined:
+                yield from self._pass_joined()
+            elif each.kind in _BEGINNINGS:
+                names[each.uuid] = each.name or names.get(each.uuid, "")
+            else:
+                yield from self._pass_joined(names.get(each.uuid))
             yield each
-        if joined:
-            yield list(joined.values())
+        if is_last or len(self._joined) >= JOINED_MAX:
+            yield from self._pass_joined()
+
+    def _pass_joined(self, name: str | None = None) -> Iterator[list[Success] | TaskEvent]:
+        """Yield the successes of a name, or all without one."""
+        joined = self._joined
+        uuids = [uuid for uuid, it in joined.items() if it[0].name == name] if name else [*joined]
+        successes = []
+        for uuid in uuids:
+            if self._is_known(uuid):  # a branch has reported its sending
+                yield from joined.pop(uuid)
+            else:
+                successes.append(joined.pop(uuid))
+        if successes:
+            yield successes
 
     def _join(
-        self,
-        events: Iterable[TaskEvent | WorkerEvent],
-        released_max: int,
-        joined: Container[str],
-        *,
-        is_last: bool,
+        self, events: Iterable[TaskEvent | WorkerEvent], released_max: int, *, is_last: bool
     ) -> Iterator[Success | TaskEvent | WorkerEvent]:
         waiting = self._waiting
         for event in events:
@@ -101,24 +123,26 @@ class Successes:
                 earlier = waiting[uuid] = self._before_gap.pop(uuid)
             if earlier is None:
                 is_first = (kind is RECEIVED or kind is SENT) and _is_first_try(event)
-                if is_first and uuid not in joined and not self._is_known(uuid):
+                if is_first and uuid not in self._joined and not self._is_known(uuid):
                     waiting[uuid] = [event]
                 else:
                     yield event
             elif not _extend(earlier, event):
                 yield from waiting.pop(uuid)
                 yield event
-            elif kind is SUCCEEDED and self._is_known(uuid):  # a branch has reported its sending
-                yield from waiting.pop(uuid)
             elif kind is SUCCEEDED:
                 yield waiting.pop(uuid)
-        yield from self.release(max(released_max if is_last else 0, len(waiting) - WAITING_MAX))
+        yield from self._oldest(max(released_max if is_last else 0, len(waiting) - WAITING_MAX))
 
     def _waiting_at(self, node: str) -> list[str]:
         return [uuid for uuid, events in self._waiting.items() if events[-1].node == node]
 
-    def release(self, tasks_max: int) -> Iterator[TaskEvent]:
-        """Yield the events of the tasks that have waited longest."""
+    def release(self, tasks_max: int) -> Iterator[list[Success] | TaskEvent]:
+        """Yield all successes, and the events of the unfinished tasks that have waited longest."""
+        yield from self._pass_joined()
+        yield from self._oldest(tasks_max)
+
+    def _oldest(self, tasks_max: int) -> Iterator[TaskEvent]:
         for _ in range(min(tasks_max, len(self._waiting))):
             yield from self._waiting.popitem(last=False)[1]
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec import structs
 
 from cyme.brokers.events.conversion import Senders
@@ -13,13 +15,13 @@ from cyme.text.arguments import ArgumentMask, Unmasked
 
 
 def events_in(
-    body,
-    content_type,
-    now,
-    shows_arguments=lambda _worker: False,
-    on_unreadable=lambda _count: None,
-    note_app=lambda _worker, _app: None,
-):
+    body: object,
+    content_type: str | None,
+    now: float,
+    shows_arguments: Callable[[str], bool] = lambda _worker: False,
+    on_unreadable: Callable[[int], None] = lambda _count: None,
+    note_app: Callable[[str, str], None] = lambda _worker, _app: None,
+) -> list[TaskEvent | WorkerEvent]:
     """Return the events of one message."""
     decoder = Decoder(now, Senders(shows_arguments, note_app), on_unreadable)
     return decoder.events_in(body, content_type)

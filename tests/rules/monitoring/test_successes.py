@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from cyme.models.task_events import EXPIRED, TaskEvent, TaskEventKind, Usage, WorkerEvent
 from cyme.monitoring import successes
@@ -44,7 +44,7 @@ def state_after(events, *, is_joined):
         sorted(arrivals),
         set(ledger.metrics.counts()),
         ledger.totals(20.0),
-        ledger.workers(20.0),
+        {each.id: each for each in ledger.workers(20.0)},
         {name: (it.arrivals, it.succeeded, it.run_s, it.wait_s) for name, it in by_name.items()},
         dict(ledger.outcomes.by_worker),
         dict(ledger.outcomes.failed),
@@ -101,9 +101,27 @@ def test_a_success_ends_the_failure_and_the_wait_of_its_id():
     assert [*outcomes.failed, *outcomes.not_run, *ledger.recents.awaited] == []
 
 
-def test_successes_pass_together_but_never_across_a_failure():
-    a, b, c, bad = *(life(uuid=each) for each in "abc"), life((*LIFE[:2], "failed"), "bad")
-    assert list(Successes(lambda _: False).join(a + b + bad + c, 0)) == [[a, b], *bad, [c]]
+def test_a_failure_overtakes_only_the_successes_of_other_names():
+    a, c = life(uuid="a"), life(uuid="c")
+    other = [replace(each, name=each.name and "other") for each in life(uuid="other")]
+    *begun, failure = life((*LIFE[:2], "failed"), "bad")
+    passed = Successes(lambda _: False).join([*a, *other, *begun, failure, *c], 0)
+    assert list(passed) == [*begun, [a], failure, [other, c]]
+
+
+def test_a_failure_of_an_unknown_name_overtakes_no_success():
+    [failure] = life(("failed",), "bad")
+    assert list(Successes(lambda _: False).join([*life(), failure], 0)) == [[life()], failure]
+
+
+def test_successes_wait_for_the_end_of_their_burst_within_a_bound(monkeypatch):
+    monkeypatch.setattr(successes, "JOINED_MAX", 2)
+    joining = Successes(lambda _: False)
+    a, b, c, d = (life(uuid=each) for each in "abcd")
+    assert list(joining.join(a, 0, is_last=False)) == []
+    assert list(joining.join(b, 0, is_last=False)) == [[a, b]]
+    assert list(joining.join([*c, BEAT, *d], 0, is_last=False)) == [[c], BEAT]
+    assert list(joining.release(0)) == [[d]]
 
 
 def test_a_second_run_of_a_task_is_not_joined_with_the_first():
