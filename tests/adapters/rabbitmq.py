@@ -7,10 +7,12 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from itertools import count
 from math import inf
+from struct import pack
 from types import SimpleNamespace
 
 import pytest
 from amqp import Message, spec
+from amqp.method_framing import frame_handler
 from amqp.serialization import dumps
 from kombu.transport import pyamqp
 
@@ -441,6 +443,16 @@ def _text(value):
     return "none" if value is None else f"'{str(value).lower()}'"
 
 
+def frames_of(channel, _method, payload, content):
+    """Return a method and its message as they are on the wire. A frame has 100 bytes of a body."""
+    frames = [(1, payload)]
+    if content is not None:
+        body = content.body
+        frames.append((2, pack(">HHQ", 60, 0, len(body)) + content._serialize_properties()))
+        frames += [(3, body[at : at + 100]) for at in range(0, len(body), 100)]
+    return b"".join(pack(">BHI", kind, channel, len(it)) + it + b"\xce" for kind, it in frames)
+
+
 class _Channel(pyamqp.Channel):
     def send_method(self, sig, layout="", args=(), content=None, wait=None, returns_tuple=False):
         self.connection.require_open()
@@ -470,9 +482,14 @@ class _Connection(pyamqp.Connection):
         self.frame_writer = pytest.fail  # methods pass no frames, so there are none to write
         self.sessions = {}
         self.server_properties = {"product": "RabbitMQ", "version": "3.10.8", "cluster_name": "c1"}
-        sock = SimpleNamespace(settimeout=lambda _seconds: None)
+        self.on_inbound_frame = frame_handler(self, self.on_inbound_method)
         self.transport = SimpleNamespace(
-            connected=True, having_timeout=nullcontext, close=self.end, sock=sock, write=len
+            connected=True,
+            having_timeout=self.socket_with,
+            close=self.end,
+            sock=SimpleNamespace(settimeout=lambda _seconds: None),
+            write=len,
+            _read_buffer=b"",
         )
         self.server.connections.append(self)
 
@@ -480,7 +497,14 @@ class _Connection(pyamqp.Connection):
         if self not in self.server.connections:
             raise ConnectionResetError(104, "Connection reset by peer")
 
+    def socket_with(self, timeout):
+        sock = SimpleNamespace(recv=lambda _size: frames_of(*self.next_method(timeout)))
+        return nullcontext(sock)
+
     def drain_events(self, timeout=None):
+        self.on_inbound_method(*self.next_method(timeout))
+
+    def next_method(self, timeout):
         self.require_open()
         if not self.inbox:
             if timeout is None:
@@ -490,8 +514,8 @@ class _Connection(pyamqp.Connection):
             raise TimeoutError
         number, method, arguments, content = self.inbox.popleft()
         layout = self.channels[number]._METHODS[method].args
-        payload = bytes(4) + (dumps(layout, arguments) if layout else b"")
-        self.on_inbound_method(number, method, payload, content)
+        payload = pack(">HH", *method) + (dumps(layout, arguments) if layout else b"")
+        return number, method, payload, content
 
     def heartbeat_tick(self, rate=2):
         if not self.server.has_heartbeats:

@@ -16,8 +16,10 @@ from typing import Any, Final
 from uuid import uuid4
 
 from kombu import Consumer, Exchange, Queue
+from kombu.transport import pyamqp
 
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, leave, open_channel
+from cyme.brokers.events.amqp_protocol import Deliveries
 from cyme.brokers.events.intake import FINISH_S, Intake
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
@@ -28,7 +30,7 @@ HEARTBEAT_CHECK_PERIOD_S: Final = 5.0
 
 #: How long a round waits for its first message, and for each further one, in seconds. The first
 #: outlasts the pause between a worker's heartbeats, which saves a round. The second must be above
-#: 0: without a wait, py-amqp loses the start of an incomplete message.
+#: 0, because only then does a silence raise ``TimeoutError``.
 FIRST_WAIT_S: Final = 2.4
 NEXT_WAIT_S: Final = 1e-6
 
@@ -70,6 +72,7 @@ class EventQueue:
         self._intake = intake
         self._slices = slices
         self._connection: Any = None
+        self._reader: Any = None
         self._queue: Any = None
         self._unacknowledged: Any = None  # the latest such message
         self._unacknowledged_count = 0
@@ -103,6 +106,8 @@ class EventQueue:
             max_length_bytes=BYTES_MAX,
             queue_arguments=self._receive_drops(name) if is_rabbitmq else None,
         )(channel)
+        is_pyamqp = isinstance(channel, pyamqp.Channel)
+        self._reader = Deliveries(channel, self._on_message) if is_pyamqp else connection
         consumer = Consumer(
             channel,
             [self._queue],
@@ -149,6 +154,7 @@ class EventQueue:
     def close(self) -> None:
         self._unacknowledged = None
         self._dropped = None
+        self._reader = None
         self._queue = None
         connection = self._connection
         self._connection = None
@@ -161,7 +167,7 @@ class EventQueue:
         """Receive the next messages, and return whether any arrived."""
         before = self._unacknowledged
         try:
-            self._connection.drain_events(timeout=timeout_s)
+            self._reader.drain_events(timeout=timeout_s)
         except TimeoutError:
             return False
         return self._unacknowledged is not before
