@@ -69,6 +69,10 @@ class Tally(Struct):
             self.count + other.count, self.outliers + other.outliers, self.log_sum + other.log_sum
         )
 
+    def take(self, logarithm: float) -> None:
+        self.count += 1
+        self.log_sum += logarithm
+
     def halved(self) -> Tally:
         return Tally(self.count / 2, self.outliers / 2, self.log_sum / 2)
 
@@ -119,8 +123,7 @@ class Baseline(Struct):
             if is_outlier or self.recent.count or now - self._aged_at > DAY_S:
                 self.add(now, is_outlier=is_outlier, logarithm=logarithm)
             else:  # nearly all are ordinary
-                usual.count += 1
-                usual.log_sum += logarithm
+                usual.take(logarithm)
 
     def add(self, now: float, *, is_outlier: bool, logarithm: float = 0.0) -> None:
         if now - self._aged_at > DAY_S:
@@ -128,8 +131,7 @@ class Baseline(Struct):
         tally = self.recent if is_outlier or self.recent.count else self.usual
         if is_outlier and not tally.count:
             self.since = now
-        tally.count += 1
-        tally.log_sum += logarithm
+        tally.take(logarithm)
         if is_outlier:
             tally.outliers += 1
             self.outlier_at = now
