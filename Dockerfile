@@ -10,7 +10,7 @@ FROM python:3.12-slim
 RUN apt-get update && apt-get install --yes --no-install-recommends curl wget && rm -r /var/lib/apt/lists
 # The image of your workers can copy the small wheel from here.
 COPY --from=build /wheels /opt/cyme/wheels
-RUN pip install --no-cache-dir /opt/cyme/wheels/cyme-*.whl
+RUN pip install --no-cache-dir "$(echo /opt/cyme/wheels/cyme-*.whl)[postgres]"
 # A new volume gets the owner of the directory that it covers.
 RUN useradd --uid 1000 --home-dir /var/lib/cyme cyme && install -d -o cyme -g cyme /var/lib/cyme /data
 # With these, the commands that start Flower in its own image start 'cyme flower'.

@@ -11,9 +11,9 @@ import msgspec
 from cyme.api.inputs import DeletionParameters, Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, created, path_of, reply
-from cyme.errors import InvalidRequest
+from cyme.errors import InvalidRequest, StorageUnavailable
 from cyme.features.tokens.rules import LIFE_S_MAX, Purpose
-from cyme.models.access import Role
+from cyme.models.access import STORE_LACKS_REVOCATION, THE_STORE, Role
 from cyme.text.durations import seconds_in
 
 _ALL = "/branches/{branch}/tokens"
@@ -110,6 +110,7 @@ class NewClusterTokenReply(NewTokenReply, frozen=True):
 class RevocationReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """The branches that have not confirmed a revocation. They learn it when they return.
 
+    ``unconfirmed`` also has ``the store`` if the store of a watch lacks it.
     Of the tokens that the name has made, ``also_revoked`` have ended, and ``still_valid`` have not.
     """
 
@@ -186,7 +187,7 @@ class TokensResource(Resource):
         tokens = self._service.cluster_tokens
         force = req.given["force"]
         unconfirmed = tokens.revoke(name, force=force, caller=req.caller)
-        return RevocationReply(unconfirmed, still_valid=tokens.made_by(name))
+        return RevocationReply(self._with_store(unconfirmed), still_valid=tokens.made_by(name))
 
     @operation(
         "Revoke a token and those that it has made",
@@ -199,7 +200,11 @@ class TokensResource(Resource):
         tokens = self._service.cluster_tokens
         force = req.given["force"]
         ended, unconfirmed = tokens.revoke_with_made(name, force=force, caller=req.caller)
-        return RevocationReply(unconfirmed, ended, tokens.made_by(name))
+        return RevocationReply(self._with_store(unconfirmed), ended, tokens.made_by(name))
+
+    def _with_store(self, unconfirmed: Sequence[str]) -> Sequence[str]:
+        store = self._service.parts.outside_store
+        return unconfirmed if store is None or store.has_tokens() else [*unconfirmed, THE_STORE]
 
     @operation("List the tokens of a branch", f"GET {_ALL}", role=Role.ADMIN)
     def list_tokens(self, req: ApiRequest, branch: str) -> Sequence[TokenReply]:
@@ -238,6 +243,8 @@ class TokensResource(Resource):
     def revoke_token(self, req: ApiRequest, branch: str, name: str) -> Ok:
         """Revoke a token. Revoking the request's own token needs ``force``."""
         self._service.tokens.revoke(branch, name, force=req.given["force"], **req.call)
+        if self._with_store(()):
+            raise StorageUnavailable(STORE_LACKS_REVOCATION)
         return Ok()
 
 

@@ -89,6 +89,7 @@ def facts_of(
         "app": settings.watched_app,
         "broker": base.default.broker.masked_url,
         "history": directory if settings.task_history_days else "the latest tasks, in memory",
+        "store": settings.store and masked(settings.store),
     }
     return BranchFacts(
         branch=branch,

@@ -40,6 +40,7 @@ from cyme.models.clock import Clock
 from cyme.runtime.timers import timer_s
 from cyme.settings import Loaded, Settings, shared_dir, worker_environment
 from cyme.store.database.store import Database
+from cyme.store.interfaces import OutsideStore
 from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
@@ -70,6 +71,7 @@ class Base(Struct, frozen=True, kw_only=True):
     kept_application: KeptApplication | None  # stays loaded for Flower's API
     memory: ClusterMemory  # counts the starts, and remembers other branches
     dormancy: Dormancy  # lasts until the hosting half starts
+    outside_store: OutsideStore | None = None
 
 
 def open_base(

@@ -6,6 +6,7 @@ import platform
 import sys
 from collections.abc import Sequence
 from importlib import import_module
+from importlib.util import find_spec
 from typing import Any
 
 import click
@@ -152,6 +153,8 @@ def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) 
 def _run(ready_fd: int | None, **given: Any) -> int:
     loaded = read_settings(*split(given))
     _check_watching(loaded)
+    if loaded.settings.store is not None:
+        _check_store(loaded)
     if loaded.settings.prune and loaded.settings.fleet_file is None:
         raise SettingsError(f"{loaded.sources['prune']}: it needs --apply.")
     if loaded.settings.detach and ready_fd is None:
@@ -159,7 +162,7 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     for warning in loaded.warnings:
         click.echo(f"{PROGRAM}: warning: {warning}", err=True)
     is_sqlite = (loaded.settings.database or "sqlite:").startswith("sqlite:")
-    blocked = (*UNUSED, *DRIVERS) if is_sqlite else UNUSED
+    blocked = (*UNUSED, *DRIVERS) if is_sqlite and loaded.settings.store is None else UNUSED
     # A module that is None cannot be imported (importlib, "import_module").
     sys.modules.update(dict.fromkeys(blocked))  # type: ignore[arg-type]  # None is allowed there
     from cyme.branch.serve import serve  # noqa: PLC0415 - it imports all the heavy modules
@@ -172,13 +175,23 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     return serve(loaded, ready_fd=ready_fd, apply=apply)
 
 
+def _check_store(loaded: Loaded) -> None:
+    settings = loaded.settings
+    if settings.cluster_secret is not None or settings.join:
+        raise SettingsError("--store is for a single watch. A cluster keeps its own copies.")
+    if not (settings.task_history_days and settings.task_history_bytes):
+        raise SettingsError("--store needs the task history, which is turned off.")
+    if find_spec("psycopg") is None:
+        raise SettingsError("--store needs the driver of PostgreSQL: pip install 'cyme[postgres]'")
+
+
 def _check_watching(loaded: Loaded) -> None:
     """Refuse the options of ``--watch`` where they would have no effect."""
     settings = loaded.settings
     sources = {key.replace("-", "_"): source for key, source in loaded.sources.items()}
     named = ("watch_key_prefix", "watch_control_exchange", "watch_event_exchange")
     of_code = ("watch_app", "watch_command", "watch_python")
-    of_app = ("watch_name", "watch_show_arguments", "flower")
+    of_app = ("watch_name", "watch_show_arguments", "flower", "store")
     given = [each for each in (*of_code, *named, *of_app) if getattr(settings, each)]
     for name in given:
         if not settings.watch:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable
+from pathlib import Path
 
 import psutil
 
@@ -12,6 +14,13 @@ from cyme.settings import Settings
 
 #: Minimal init programs for containers, which only start one process and reap zombies.
 _SMALL_INITS = frozenset({"tini", "docker-init", "dumb-init", "catatonit", "podman-init"})
+
+#: Heroku and Kubernetes set these in their containers.
+_PLATFORM_VARIABLES = ("DYNO", "KUBERNETES_SERVICE_HOST")
+
+_PASSING_FILE_SYSTEMS = frozenset({"overlay", "tmpfs"})
+#: An emptyDir, and the unnamed volumes that containerd, CRI-O and Docker make for an image.
+_PASSING_VOLUME = re.compile(r"kubernetes\.io~empty-dir|/volumes/[0-9a-f]{64}\b|/userdata/mounts/")
 
 
 class WorkersReadiness:
@@ -49,6 +58,28 @@ def stops_workers(settings: Settings) -> bool:
     if settings.stop_workers_at_exit is not None:
         return settings.stop_workers_at_exit
     return is_container_process()
+
+
+def ends_with_container(directory: Path) -> bool:
+    """Return whether this process is in a container whose successor will lack a directory."""
+    if not (is_container_process() or any(map(os.environ.get, _PLATFORM_VARIABLES))):
+        return False
+    try:
+        return is_passing(directory, Path("/proc/self/mountinfo").read_text(errors="replace"))
+    except OSError:
+        return False
+
+
+def is_passing(directory: Path, mounts: str) -> bool:
+    """Return whether a container's directory is on no lasting volume, by its ``mountinfo``."""
+    verdicts = {}
+    for line in mounts.splitlines():
+        mount, _, system = line.partition(" - ")
+        source, point = mount.split()[3:5]
+        is_temporary = system.partition(" ")[0] in _PASSING_FILE_SYSTEMS
+        verdicts[point] = point == "/" or is_temporary or bool(_PASSING_VOLUME.search(source))
+    places = (str(each).replace(" ", r"\040") for each in (directory, *directory.parents))
+    return next((verdicts[each] for each in places if each in verdicts), False)
 
 
 def is_container_process() -> bool:

@@ -158,6 +158,7 @@ def _findings(
     """Yield the findings of all parts. A part below the diagnosis only describes its fault."""
     for cause, fault in (
         (Cause.DISK_NEARLY_FULL, disk_shortage(base.directory)),
+        (Cause.DATABASE_LOST, base.outside_store and base.outside_store.fault()),
         (Cause.BRANCH_CUT_OFF, service.contacts.cut()),
         (Cause.BRANCH_NOT_JOINED, service.parts.not_joined()),
     ):

@@ -18,8 +18,8 @@ from cyme.branch import daemon, logs
 from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, banner
 from cyme.branch.binding import bind, tls_of
-from cyme.branch.containers import stops_workers
-from cyme.branch.history.search import find_history
+from cyme.branch.containers import ends_with_container, stops_workers
+from cyme.branch.history.search import find_history, watched_workers
 from cyme.branch.registry import register
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch, may_wait
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
@@ -32,6 +32,7 @@ from cyme.brokers.connection.redis_layouts import learn_layouts
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
 from cyme.greenlets.closing import close_directories_at_once
 from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
+from cyme.store.interfaces import OutsideStore
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)
@@ -45,8 +46,8 @@ SWITCH_INTERVAL_S = 0.0005
 GC_THRESHOLD = 10_000
 
 
-class _StoppedWaiting(Exception):
-    """A second watch was asked to stop."""
+class _WatchStopped(Exception):
+    """A second watch, or one with a store, was asked to stop. The message has what that means."""
 
 
 def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = None) -> int:
@@ -95,8 +96,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         # An earlier run may have left workers.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
         logger.info("stopped before the branch was ready")
-    except _StoppedWaiting:
-        logger.info("the watch stops; another one keeps its directory")
+    except _WatchStopped as fate_of_watch:
+        logger.info("the watch stops; %s", fate_of_watch)
     except CymeError as exc:
         # Workers may run already, and the end of their container would kill them.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
@@ -145,6 +146,7 @@ def _start(
     # It outlasts the parts of a second watch, so that no request waits for another import.
     kept = keep_application(settings, lifetimes)
     loaded, history = find_history(loaded, kept, lifetimes)
+    _warn_of_passing_directory(loaded.settings)
     on_halt = signals.stop_because
     start = partial(
         start_branch,
@@ -156,20 +158,35 @@ def _start(
         history=history,
     )
 
-    def start_second(own: Loaded, parts: ShutdownStack) -> None:
+    def start_parts(own: Loaded, parts: ShutdownStack, store: OutsideStore | None = None) -> None:
         # The address stays bound, so requests wait while the parts start again.
         copy = None if listening is None else listening.dup()
         if copy is not None:
             parts.at_end(copy.close)
-        report_ready(start(own, copy, lifetimes=parts), parts)
+        report_ready(start(own, copy, lifetimes=parts, outside_store=store), parts)
 
+    if settings.store is not None:
+        from cyme.branch.storing.serving import StoredWatch  # noqa: PLC0415 - only with the option
+
+        StoredWatch(loaded, watched_workers(settings, kept, history), signals, start_parts).serve()
+        raise _WatchStopped(_fate_of_workers(settings, stop_with_it=False))
     while True:
         try:
             return start(loaded, listening, lifetimes=lifetimes)
         except DirectoryLocked:
             if not may_wait(settings):
                 raise
-        _serve_as_second(loaded, signals, start_second)
+        _serve_as_second(loaded, signals, start_parts)
+
+
+def _warn_of_passing_directory(settings: Settings) -> None:
+    needs_disk = settings.watch and settings.task_history_days and settings.store is None
+    if needs_disk and ends_with_container(directory := settings.instance_dir.resolve()):
+        logger.warning(
+            "The history and the tokens in %s end with this container. To keep them, mount a "
+            "volume there, or name a PostgreSQL database in CYME_STORE.",
+            directory,
+        )
 
 
 def _serve_as_second(
@@ -187,7 +204,7 @@ def _serve_as_second(
         )
         while not second.is_outdated():
             if signals.wait(DIRECTORY_CHECK_PERIOD_S):
-                raise _StoppedWaiting
+                raise _WatchStopped("another one keeps its directory")
         logger.info("starting again, because the other watch has ended or has changed its tokens")
     finally:
         parts.stop()

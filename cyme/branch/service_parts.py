@@ -132,6 +132,7 @@ def service_parts(
         alert_targets=_alert_targets(base, peers, alert_secret),
         mutes=_shared_mutes(base, peers),
         task_history=_task_history(base),
+        outside_store=base.outside_store,
         alerts=open_alerts.firing,
         lasting_findings=open_alerts.lasting_findings,
         on_run_by_hand=unsent_runs.forget_refusal,

@@ -62,6 +62,8 @@ from cyme.models.records import Broker
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
 from cyme.service.service import Service
 from cyme.settings import Loaded, Settings
+from cyme.store.interfaces import OutsideStore
+from cyme.values import replace
 
 if TYPE_CHECKING:
     from cyme.branch.hosting.half import HostingHalf
@@ -82,6 +84,7 @@ def start_branch(
     secret: bytes | None,
     kept: KeptApplication | None,
     history: History | None = None,
+    outside_store: OutsideStore | None = None,
 ) -> BranchFacts:
     """Start all parts of a branch in order, and return the facts for its banner.
 
@@ -94,6 +97,7 @@ def start_branch(
         secret: Signs the alerts.
         kept: The application that stays loaded for Flower's API, if any.
         history: The directory that a watch has found, unless the user has named one.
+        outside_store: The database of ``--store``, if any.
     """
     if settings_need_hosting(loaded.settings):
         loaded = load_hosting().prepare(loaded)
@@ -101,7 +105,7 @@ def start_branch(
     check_access(loaded)
     _check_watched(settings)
 
-    base = open_base(loaded, lifetimes, kept, history)
+    base = replace(open_base(loaded, lifetimes, kept, history), outside_store=outside_store)
     lag = HubLag()
     info = own_info(base, on_network(listening))
     members = MembersCircle(SingleBranch(info, settings.cluster, base.records, lambda: lag.lag_s))

@@ -11,6 +11,13 @@ from cyme.errors import Forbidden, Remedy
 #: The name of the token that a branch creates at its first start.
 FIRST_ADMIN = "admin"
 
+#: Stands among the branches that have not confirmed a revocation. No branch has a space in its id.
+THE_STORE = "the store"
+STORE_LACKS_REVOCATION = (
+    "The token is revoked on this watch, but its store lacks the revocation. Another watch accepts "
+    "the token until this one has written the store. If this one ends before, revoke it again."
+)
+
 #: Every token that Cyme generates begins with this.
 TOKEN_PREFIX = "cyme_"  # noqa: S105 - no password
 

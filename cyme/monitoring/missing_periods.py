@@ -44,6 +44,7 @@ class Reason(StrEnum):
     EARLIER_VERSION = "earlier-version"
     TURNED_OFF = "turned-off"
     WRITE_REFUSED = "write-refused"
+    NOT_LOADED = "not-loaded"
 
 
 _DETAILS: Final[dict[str, str]] = {
@@ -63,6 +64,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.EARLIER_VERSION: "an earlier Cyme did not record when it listened",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
     Reason.WRITE_REFUSED: "SQLite refused to store the entries; the branch's log has its error",
+    Reason.NOT_LOADED: "the watch is still loading this part from its store",
 }
 
 

@@ -35,7 +35,7 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from cyme.peers.peers import Peers
-from cyme.store.interfaces import TokenKeeping
+from cyme.store.interfaces import OutsideStore, TokenKeeping
 from cyme.store.records import RecordStore
 
 
@@ -108,6 +108,7 @@ class Parts(Struct, frozen=True, kw_only=True):
     alert_targets: AlertTargets
     mutes: SharedMutes
     task_history: HistoryWriter | None  # None if the settings ask for no history
+    outside_store: OutsideStore | None = None
     alerts: Callable[[], tuple[Alert, ...]]
     lasting_findings: Callable[[], list[Finding]]
     #: Called on every branch when the task of a schedule was sent by request.

@@ -347,6 +347,13 @@ def database(text: str) -> str:
     return text
 
 
+@kind("URL", is_secret=True)
+def store(text: str) -> str:
+    if not text.startswith(("postgresql://", "postgres://")):
+        raise ValueError("it must be PostgreSQL, as in postgresql://user:password@host/name")
+    return database.parse(text)
+
+
 @kind("[QUEUE=]N")
 def depth(text: str) -> tuple[str | None, int]:
     """Read a limit on a queue's messages: ``N`` for all queues, ``QUEUE=N`` for one name."""

@@ -193,6 +193,11 @@ class Settings:
         "Store the arguments of the watched tasks, so that operators can read and search them.",
         default=False,
     )
+    store: str | None = setting(
+        kinds.store,
+        "A PostgreSQL database that keeps the history and the state of the watch, so that it "
+        "needs no lasting disk.",
+    )
     watch_key_prefix: str | None = setting(
         kinds.words, "The global_keyprefix of the watched workers on Redis, without --watch-app."
     )

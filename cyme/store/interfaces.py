@@ -33,6 +33,16 @@ class Store(Protocol):
         """Return the known reason why the store cannot be written now, or None."""
 
 
+class OutsideStore(Protocol):
+    """The database of ``--store``, which keeps a copy of a watch's directory."""
+
+    def fault(self) -> str:
+        """Return why it cannot be written now; empty if it can."""
+
+    def has_tokens(self) -> bool:
+        """Wait a few seconds until it has the present tokens, and return whether it has."""
+
+
 class TokenKeeping(Protocol):
     """Storage of this branch's tokens. Its methods may wait for the disk.
 

@@ -147,10 +147,16 @@ def _scope(identity: WatchIdentity) -> tuple[str, ...]:
 
 
 def _has_broker(known: WatchIdentity, wanted: WatchIdentity) -> bool:
-    one, other = (
-        _LOOPBACK.sub("localhost", each.broker).removeprefix("py") for each in (known, wanted)
-    )
-    return one == other
+    return _broker_of(known) == _broker_of(wanted)
+
+
+def _broker_of(identity: WatchIdentity) -> str:
+    return _LOOPBACK.sub("localhost", identity.broker).removeprefix("py")
+
+
+def workers_of(identity: WatchIdentity) -> str:
+    """Return the broker and the key prefix. A store belongs to the workers that have them."""
+    return f"{_broker_of(identity)} {identity.key_prefix}".strip()
 
 
 def _is_same_application(known: WatchIdentity, wanted: WatchIdentity) -> bool:

@@ -17,6 +17,7 @@ spec:
           image: cyme # name it in your registry
           envFrom:
             - secretRef: { name: flower } # CELERY_BROKER_URL and FLOWER_BASIC_AUTH
+          # To keep the history, add CYME_STORE=postgresql://... to the secret (docs/howto/store.rst).
           readinessProbe:
             httpGet: { path: /healthcheck, port: 5555 }
 ---

@@ -70,19 +70,21 @@ def write_identity(directory: Path, identity: WatchIdentity) -> None:
     replace_file(directory / WATCH_FILE, msgspec.json.encode(kept).decode())
 
 
+def read_identity(directory: Path) -> WatchIdentity | None:
+    try:
+        return msgspec.json.decode((directory / WATCH_FILE).read_bytes(), type=WatchIdentity)
+    except (OSError, msgspec.DecodeError):
+        return None
+
+
 def read_directory(path: Path, wanted: WatchIdentity, url: str | None) -> WatchDirectory | None:
     """Describe a directory; None if its purpose is unknown. ``url`` is the wanted broker's."""
     try:
         started_at = (path / LOCK_FILE).stat().st_mtime
     except OSError:
         return None
-    try:
-        identity = msgspec.json.decode((path / WATCH_FILE).read_bytes(), type=WatchIdentity)
-    except (OSError, msgspec.DecodeError):
-        if (recognized := next(_recognized(path, wanted, url), None)) is None:
-            return None
-        identity = recognized
-    return WatchDirectory(path.name, identity, started_at)
+    identity = read_identity(path) or next(_recognized(path, wanted, url), None)
+    return None if identity is None else WatchDirectory(path.name, identity, started_at)
 
 
 def _recognized(path: Path, wanted: WatchIdentity, url: str | None) -> Iterator[WatchIdentity]:

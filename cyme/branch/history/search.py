@@ -19,7 +19,12 @@ from typing import Final
 from msgspec import Struct
 
 from cyme.branch.default_broker import LAST_RESORT
-from cyme.branch.history.identities import read_directory, with_application, write_identity
+from cyme.branch.history.identities import (
+    read_directory,
+    read_identity,
+    with_application,
+    write_identity,
+)
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import load_failure, read_application
 from cyme.brokers.keys import broker_key
@@ -39,6 +44,7 @@ from cyme.store.watch_directories import (
     WatchIdentity,
     fitting,
     free_name,
+    workers_of,
 )
 from cyme.values import replace
 
@@ -63,7 +69,7 @@ class History(Struct, frozen=True, kw_only=True):
     def go_on(self, records: RecordStore, clock: Clock) -> None:
         """Prepare the directory for this start, which must have locked it."""
         identity = self.identity
-        earlier = self.earlier or identity
+        earlier = self.earlier or read_identity(self.directory) or identity  # from a store
         if earlier.is_by_url != identity.is_by_url:
             _forget_options(records, clock, identity.app)
         if identity.is_by_url:  # another application must still get a directory of its own
@@ -113,6 +119,22 @@ def find_history(
     earlier = fits[0].identity if fits else None
     history = History(directory=directory, identity=wanted, earlier=earlier, answers=answers)
     return _moved(loaded, directory, wanted.app), history
+
+
+def watched_workers(settings: Settings, kept: KeptApplication | None, found: History | None) -> str:
+    """Return the broker and the key prefix of the watched workers, as a text without a secret."""
+    if found is not None:
+        return workers_of(found.identity)
+    identity = _by_options(settings, DefaultDirectory(path=""))
+    url = settings.broker
+    if name := settings.watch_app or settings.watch_command:
+        try:
+            application = application_of(read_application(settings, kept))
+        except WorkerStartFailed as exc:
+            raise load_failure(exc) from exc
+        url = url or application.broker_url
+        identity = with_application(identity, name, application, "")
+    return workers_of(replace(identity, broker=broker_key(Broker(url or LAST_RESORT.url))))
 
 
 def _by_options(settings: Settings, default: DefaultDirectory) -> WatchIdentity:

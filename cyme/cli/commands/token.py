@@ -14,7 +14,7 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import Session
-from cyme.models.access import FIRST_ADMIN
+from cyme.models.access import FIRST_ADMIN, STORE_LACKS_REVOCATION, THE_STORE
 from cyme.text.words import listed
 
 token = Group(
@@ -147,9 +147,11 @@ def _revoke_everywhere(
             else f"To end them: cyme token revoke {name} --cascade"
         )
         session.warn(f"{name} has made tokens that stay valid: {', '.join(valid)}. {advice}")
-    if done.unconfirmed:
+    if THE_STORE in done.unconfirmed:
+        session.warn(STORE_LACKS_REVOCATION)
+    if branches := [each for each in done.unconfirmed if each != THE_STORE]:
         session.warn(
-            f"The revocation has not reached {listed(done.unconfirmed)} yet. A branch that is "
+            f"The revocation has not reached {listed(branches)} yet. A branch that is "
             "down learns it when it returns. One that is cut off accepts the token until then."
         )
     return Exit.PARTLY if done.unconfirmed else Exit.OK

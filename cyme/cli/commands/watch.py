@@ -62,6 +62,7 @@ _FLEET_FILE = click.Path(readable=False)
 @option("--python FILE", "Its interpreter.  [default: the active environment, or .venv]")
 @option("--apply FILE", "A fleet file with the apps' limits and schedules.", type=_FLEET_FILE)
 @option("--prune", "Delete those that the file once declared and now lacks.")
+@option("--store URL", "Keep the history and the state in this PostgreSQL.  [default: CYME_STORE]")
 @option("--show-arguments", "Store the arguments and results of tasks, to show and search them.")
 @option("--without-task-events", "Do not switch task events on. Only workers with -E show tasks.")
 @option("--key-prefix TEXT", "The workers' global_keyprefix on Redis.")
@@ -82,6 +83,7 @@ def watch(
     apply: str | None = None,
     prune: bool = False,
     url_prefix: str | None = None,
+    store: str | None = None,
     **options: str | None,
 ) -> None:
     if IS_WINDOWS:
@@ -130,6 +132,8 @@ def watch(
         variables["CYME_ADDRESS"] = f":{port}"
     if url_prefix is not None:
         variables["CYME_URL_PREFIX"] = url_prefix
+    if store is not None:
+        variables["CYME_STORE"] = store
     session.given.warn_of_unread()
     _warn_of_flower(session)
     main.become_watch(list(words[len(given) :]), variables)

@@ -16,6 +16,8 @@ PREFIX: Final = "FLOWER_"
 
 #: Flower has no option for this, and reads it from the environment alone.
 OPEN_API: Final = "unauthenticated_api"
+#: Cyme's own option.
+STORE: Final = "store"
 
 _TRANSLATED: Final = (
     *("address", "port", "unix_socket", "url_prefix", "certfile", "keyfile"),
@@ -104,7 +106,7 @@ def of_command_line(words: Sequence[str]) -> CommandLine:
         flag, equals, value = rest[0].partition("=")
         name = flag.lstrip("-").replace("-", "_")
         name = _FLAGS_OF_AIRFLOW.get(name, name)
-        if name not in NAMES:
+        if name not in {*NAMES, STORE}:
             rest = _after_foreign(rest, line)
             continue
         del rest[0]

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cyme.cli.exits import BadUsage
-from cyme.cli.flower.options import IDLE, OPEN_API, Options, is_off, value_of
+from cyme.cli.flower.options import IDLE, OPEN_API, STORE, Options, is_off, value_of
 
 USUAL_PORT: Final = "5555"
 
@@ -21,6 +21,7 @@ _SAME: Final = {
     "unix_socket": "CYME_UNIX_SOCKET",
     "url_prefix": "CYME_URL_PREFIX",
     OPEN_API: "CYME_FLOWER_OPEN_API",
+    STORE: "CYME_STORE",
 }
 #: Those whose value is changed on the way.
 _CHANGED: Final = {

@@ -53,6 +53,7 @@ _ADDED_TOTALS: Final = ", ".join(
 _KEY: Final = 'name, app, "release", at'
 _IS_ROW: Final = f"({_KEY}) = (?, ?, ?, ?)"
 _SUMMARIES: Final = f"SELECT {_KEY}, details, {_TOTALS} FROM totals JOIN details USING ({_KEY})"
+SUMMARY_COLUMNS: Final = f"{_KEY}, {{details}}, {_TOTALS}"
 
 
 def _plus_excluded(column: str) -> str:
@@ -122,6 +123,11 @@ def _add_runs(db: sqlite3.Connection, runs: Iterable[Run], now: float) -> None:
         if run.at >= kept_since:
             steps[run.series, step_of(int(run.at))].append(run)
     _add(db, {step: summary_of(some) for step, some in steps.items()})
+
+
+def add_rows(db: sqlite3.Connection, rows: Iterable[Sequence[Any]]) -> None:
+    """Add rows of ``SUMMARY_COLUMNS`` from another file."""
+    _add(db, {_step(row): _summary(row) for row in rows})
 
 
 def _add(db: sqlite3.Connection, added: Mapping[Step, Summary]) -> None:

@@ -101,7 +101,12 @@ WHERE state NOT IN ('SUCCESS', 'FAILURE')
 def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     begun = _with_open_rows(db, tasks)
     joined = (_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks)
-    whole = [task for task in joined if task is not None]
+    uncounted = insert(db, [task for task in joined if task is not None])
+    db.execute(_COUNT, (json.dumps(uncounted),))
+
+
+def insert(db: sqlite3.Connection, whole: Sequence[TaskSighting]) -> list[int]:
+    """Store rows as they are, and return the positions of those that are not counted yet."""
     ids = _label_ids(db, list(set(map(_labels_of, whole))))
     write_texts(db, _texts_of(whole))
     columns = columns_of(whole)
@@ -112,7 +117,7 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     rows = zip(*columns.values(), strict=True)
     execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(columns)}) VALUES {{}}", rows)
     _write_due_times(db, positions, whole)
-    db.execute(_COUNT, (json.dumps(uncounted),))
+    return uncounted
 
 
 def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:

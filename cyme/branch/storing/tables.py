@@ -1,0 +1,183 @@
+"""Declares how the rows of each table of the history are read for the store, and loaded again.
+
+A task travels as the JSON of a ``TaskSighting``. SQLite writes it and PostgreSQL reads it, so that
+Python does no work for each task. Any other row travels as a list of its values.
+
+A load adds to what the watch has recorded meanwhile, and never replaces a later state.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from cyme.monitoring.attempts.fields import Kind
+from cyme.monitoring.history import performance, rows
+from cyme.monitoring.history.columns import DUE, UNDER_WAY, id_text, selected
+from cyme.monitoring.history.schema import LISTED_IDS, listed_ids
+from cyme.monitoring.listing.merging import completed
+from cyme.monitoring.positions import ID_BITS
+from cyme.monitoring.vitals import FIELDS, TaskSighting
+
+Rows = Sequence[Sequence[Any]]
+
+
+class Table(NamedTuple):
+    """A table of the history. Its expressions are SQL.
+
+    Attributes:
+        key: The columns that identify a row.
+        time: The column of a row's time, and ``seconds`` turns its value into seconds since 1970.
+        values: What the store keeps of a row.
+        is_sum: Whether a load adds stored rows to those of the index.
+    """
+
+    name: str
+    key: tuple[str, ...]
+    time: str
+    seconds: str
+    values: str
+    load: Callable[[sqlite3.Connection, Any], None]
+    is_sum: bool = False
+
+    def moment(self, row: str) -> str:
+        return self.seconds.format(f"{row}.{self.time}")
+
+
+# --- tasks --------------------------------------------------------------------------------------
+
+_OF_POSITION: Final = f"({{}} >> {ID_BITS}) / 1e3"
+_AT: Final = _OF_POSITION.format("tasks.position")
+
+_UUID_PARTS: Final = ((1, 4), (5, 2), (7, 2), (9, 2), (11, 6))
+_UUID: Final = " || '-' || ".join(f"hex(substr({{0}}, {at}, {size}))" for at, size in _UUID_PARTS)
+
+#: The reverse of ``cyme.monitoring.history.columns``, for each kind of field.
+_VALUES: Final[Mapping[Kind, str]] = {
+    Kind.TEXT: "{}",
+    Kind.COUNT: "{}",
+    Kind.SHARED_TEXT: "{}",
+    Kind.LABEL: "nullif({}, '')",
+    Kind.FLAG: "json(CASE WHEN {} THEN 'true' END)",
+    Kind.ID: f"CASE typeof({{0}}) WHEN 'blob' THEN lower({_UUID}) ELSE {{0}} END",
+    Kind.MOMENT: f"{_AT} - {{}} / 1e3",
+    Kind.SECONDS: "{} / 1e6",
+    Kind.BYTES: "{} * 1024",
+    Kind.ROWS: "json({})",
+}
+
+
+def _task_as_json() -> str:
+    values = {
+        name: _VALUES[each.kind].format(selected(name))
+        for name, each in FIELDS.items()
+        if each.column
+    }
+    values["at"] = _AT
+    values["due_at"] = _VALUES[Kind.MOMENT].format(DUE)
+    values["ended_at"] = f"CASE WHEN state NOT IN {tuple(sorted(UNDER_WAY))} THEN {_AT} END"
+    pairs = ", ".join(f"'{name}', {value}" for name, value in values.items())
+    return f"json_object({pairs})"
+
+
+def _load_tasks(db: sqlite3.Connection, stored: Sequence[TaskSighting]) -> None:
+    """Insert tasks without counting them, because the store has their figures too."""
+    rows.insert(db, stored)
+
+
+def merged(
+    db: sqlite3.Connection, stored: Sequence[TaskSighting]
+) -> tuple[list[TaskSighting], list[TaskSighting]]:
+    """Return the stored tasks that the index lacks, and the rows of the index that they improve.
+
+    A task may have begun under the last watch, and have ended under this one.
+    """
+    query = f"SELECT uuid FROM tasks WHERE uuid IN ({LISTED_IDS})"
+    found = db.execute(query, listed_ids([task.uuid for task in stored]))
+    indexed = {id_text(uuid) for (uuid,) in found}
+    new = []
+    improved = []
+    for task in stored:
+        own = rows.known(db, task.uuid) if task.uuid in indexed else None
+        if own is None:
+            new.append(task)
+            continue
+        whole = completed(task, own) if task.at > own.at else completed(own, task)
+        if whole != own:
+            improved.append(whole)
+    return new, improved
+
+
+TASKS: Final = Table(
+    "tasks", ("position", "uuid"), "position", _OF_POSITION, _task_as_json(), _load_tasks
+)
+
+# --- the other tables ---------------------------------------------------------------------------
+
+_OF_ATTEMPT: Final = """
+uuid, is_note, at, position, state, started, ended, app, worker, "release", next_cause, next_by,
+next_at, left_out, next_uuid, seen_at, request, is_unconfirmed, exception, traceback
+"""
+_TEXTS: Final = """
+(SELECT text FROM texts WHERE id = exception), (SELECT text FROM texts WHERE id = traceback)
+"""
+
+
+def _load_attempts(db: sqlite3.Connection, stored: Rows) -> None:
+    attempts = []
+    texts = []
+    for *values, exception, traceback in stored:
+        at = values[2]
+        attempts.append(values)
+        texts += [(exception, at), (traceback, at)]
+    rows.write_texts(db, texts)
+    rows.execute(db, f"INSERT OR IGNORE INTO attempts ({_OF_ATTEMPT}) VALUES {{}}", attempts)
+
+
+def _load_depths(db: sqlite3.Connection, stored: Rows) -> None:
+    rows.execute(db, "INSERT OR IGNORE INTO depths VALUES {}", stored)
+
+
+def _load_spans(db: sqlite3.Connection, stored: Rows) -> None:
+    longest = "ON CONFLICT (reason, broker, since) DO UPDATE SET until = max(until, excluded.until)"
+    rows.execute(db, f"INSERT INTO spans VALUES {{}} {longest}", stored)
+
+
+_SUMMARY_KEY: Final = ("name", "app", '"release"', "at")
+_DETAILS: Final = " AND ".join(f"details.{each} = totals.{each}" for each in _SUMMARY_KEY)
+
+ATTEMPTS: Final = Table(
+    "attempts", ("uuid", "is_note", "at"), "position", _OF_POSITION,
+    f"{_OF_ATTEMPT}, {_TEXTS}", _load_attempts,
+)  # fmt: skip
+MINUTES: Final = Table(
+    "minutes", ("minute", "app", "queue", "name"), "minute", "{} * 60",
+    "minutes.*", rows.add_minutes, is_sum=True,
+)  # fmt: skip
+DEPTHS: Final = Table(
+    "depths", ("minute", "broker", "queue", "app"), "minute", "{} * 60", "depths.*", _load_depths
+)
+TOTALS: Final = Table(
+    "totals", _SUMMARY_KEY, "at", "{}",
+    performance.SUMMARY_COLUMNS.format(details=f"(SELECT details FROM details WHERE {_DETAILS})"),
+    performance.add_rows, is_sum=True,
+)  # fmt: skip
+SPANS: Final = Table("spans", ("reason", "broker", "since"), "since", "{}", "spans.*", _load_spans)
+
+#: The spans come last, because a span claims that the store has its tasks.
+TABLES: Final = (MINUTES, TASKS, ATTEMPTS, DEPTHS, TOTALS, SPANS)
+
+
+class Changes(NamedTuple):
+    """The changed rows of a table from a moment on.
+
+    Attributes:
+        rows: The key, the moment and the content of each row. Tasks are one JSON array instead.
+        removed: The keys of the rows that are gone.
+    """
+
+    table: Table
+    since: float
+    rows: Sequence[tuple[str, float, bytes]] | str
+    removed: Sequence[str]
