@@ -12,8 +12,10 @@ import ssl
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from urllib.parse import urlsplit
 from uuid import uuid4
 
 import kombu
@@ -246,3 +248,67 @@ def mongodb_server(directory):
 def _listens(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+class OwnPostgres:
+    """A PostgreSQL server that a test may stop and restart."""
+
+    def __init__(self, directory):
+        self._directory = directory
+        self.port = _lasting_port()
+        self.url = f"postgresql://postgres@127.0.0.1:{self.port}/postgres"
+
+    def run(self, name, *arguments, check=True):
+        places = sorted(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"))
+        command = [program(name, *places), "-D", self._directory / "data", *arguments]
+        subprocess.run(command, cwd="/", check=check, stdout=subprocess.DEVNULL, user=_server_user())
+
+    def start(self):
+        options = f"-p {self.port} -c listen_addresses=127.0.0.1 -c fsync=off -k ''"
+        self.run("pg_ctl", "start", "-l", self._directory / "log", "-o", options)
+
+    def stop(self, mode="fast"):
+        self.run("pg_ctl", "stop", "-m", mode, check=False)
+
+
+def _server_user():
+    """PostgreSQL and PgBouncer refuse to run as root."""
+    return "postgres" if os.geteuid() == 0 else None
+
+
+@contextmanager
+def _server_directory():
+    with tempfile.TemporaryDirectory() as name:
+        if _server_user():
+            shutil.chown(name, _server_user())
+        yield Path(name)
+
+
+@contextmanager
+def postgres_server():
+    with _server_directory() as directory:
+        server = OwnPostgres(directory)
+        server.run("initdb", "--no-sync", "-A", "trust", "-U", "postgres", "-E", "UTF8")
+        server.start()
+        try:
+            yield server
+        finally:
+            server.stop("immediate")
+
+
+@contextmanager
+def transaction_pool(url):
+    """Yield the URL of a PgBouncer in transaction mode before a database."""
+    parts = urlsplit(url)
+    port = free_port()
+    login = f"user={parts.username}" + (f" password={parts.password}" if parts.password else "")
+    with _server_directory() as directory:
+        (directory / "pool.ini").write_text(
+            f"[databases]\n* = host={parts.hostname} port={parts.port or 5432} {login}\n"
+            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n"
+            "auth_type = any\npool_mode = transaction\nserver_round_robin = 1\n"
+        )
+        as_user = ("-u", _server_user()) if _server_user() else ()
+        with process(program("pgbouncer", "/usr/sbin/pgbouncer"), *as_user, directory / "pool.ini"):
+            eventually(lambda: _listens(port))
+            yield f"postgresql://{parts.username}@127.0.0.1:{port}{parts.path}"

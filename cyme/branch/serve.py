@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
 
 import gevent
 
@@ -166,9 +167,9 @@ def _start(
         report_ready(start(own, copy, lifetimes=parts, outside_store=store), parts)
 
     if settings.store is not None:
-        from cyme.branch.storing.serving import StoredWatch  # noqa: PLC0415 - only with the option
-
-        StoredWatch(loaded, watched_workers(settings, kept, history), signals, start_parts).serve()
+        storing = import_module("cyme.branch.storing.serving")  # other branches do not load it
+        workers = watched_workers(settings, kept, history)
+        storing.StoredWatch(loaded, workers, signals, start_parts).serve()
         raise _WatchStopped(_fate_of_workers(settings, stop_with_it=False))
     while True:
         try:

@@ -18,7 +18,7 @@ HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
     "packaging.specifiers",
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
-    "cyme.api.flower",
+    *("cyme.api.flower", "cyme.branch.storing"),
 }
 
 #: ruff demands this mark on every import that is not at the top of its file.

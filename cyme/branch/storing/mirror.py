@@ -54,6 +54,7 @@ class Mirror:
 
     Attributes:
         outdated: Why the watch must start again from the store; empty if it need not.
+        has_work: Whether the last round has left something to send, load or remove.
     """
 
     def __init__(self, server: Server, directory: Path, settings: Settings) -> None:
@@ -66,7 +67,7 @@ class Mirror:
         self._thread = ThreadPool(1)
         self._fault = ""
         self._is_ready = False
-        self._has_work = False
+        self.has_work = False
         self._inodes = self._inodes_now()
         self._sent: dict[str, files.Look] = {}
         self._cuts: dict[Table, float] = {}
@@ -115,7 +116,7 @@ class Mirror:
 
     def step(self) -> None:
         with self._turn:
-            self._has_work = False
+            self.has_work = False
             had_fault = bool(self._fault)
             # A full store may still take the files, and a read-only one can be loaded.
             fault = self._try(self._renew)
@@ -130,7 +131,7 @@ class Mirror:
             logger.info("the store works again")
 
     def _pause_s(self) -> float:
-        return 0.0 if self._has_work and not self._fault else ROUND_PERIOD_S
+        return 0.0 if self.has_work and not self._fault else ROUND_PERIOD_S
 
     def _try(self, *steps: Callable[[], None]) -> str:
         """Take each step, and return the first fault."""
@@ -238,7 +239,7 @@ class Mirror:
                     self._in_thread(index.complete, self._server.namesakes(each.rows))
                 self._server.put(each)
         self._in_thread(index.note_sent, number, changes)
-        self._has_work |= self._in_thread(index.has_changes)
+        self.has_work |= self._in_thread(index.has_changes)
 
     # --- loading --------------------------------------------------------------------------------
 
@@ -253,7 +254,7 @@ class Mirror:
         with self._server.transaction():
             contents, cursor = self._server.page(table, cursors[table], PAGE_ROWS)
         self._in_thread(self._index.load, table, contents, cursor, now)
-        self._has_work = True
+        self.has_work = True
         if not self._index.cursors:
             logger.info("the history is loaded from the store")
 
@@ -270,7 +271,7 @@ class Mirror:
             left = {table: moment for table, moment in cuts.items() if not remove(table, moment)}
         self._cuts = left
         self._bounded_at = time.monotonic()
-        self._has_work |= bool(left)
+        self.has_work |= bool(left)
 
     def _new_cuts(self) -> dict[Table, float]:
         expired = time.time() - self._kept_s

@@ -67,14 +67,14 @@ class StoredWatch:
             while not self._signals.is_stop_asked():
                 parts = ShutdownStack(self._signals.is_stop_asked)
                 try:
-                    is_over = self._begin(parts)
+                    is_over = self.begin(parts)
                     while not self._signals.wait(DIRECTORY_CHECK_PERIOD_S) and not is_over():
                         pass
                 finally:
                     parts.stop()
                     gc.unfreeze()  # these parts are garbage now
 
-    def _begin(self, parts: ShutdownStack) -> Callable[[], bool]:
+    def begin(self, parts: ShutdownStack) -> Callable[[], bool]:
         """Start the parts, and return a function that tells when to start them again."""
         try:
             if self._claim():
