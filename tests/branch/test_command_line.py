@@ -125,8 +125,11 @@ def test_a_bad_command_line_is_refused(command, arguments, words):
         ("--watch --watch-app shop --watch-command shop", "--watch-app: --watch-command chooses"),
         ("--watch --watch-command shop --watch-key-prefix s", "--watch-key-prefix: the"),
         ("--watch-command shop", "--watch-command: it needs --watch."),
+        ("--store postgres://db/shop", "--store: it needs --watch."),
+        ("--store mysql://db/shop", "it must be PostgreSQL"),
+        ("--watch -b redis://a --store postgres://db/a --task-history-days 0", "is turned off"),
     ],
-    ids=["both", "prefix", "alone"],
+    ids=["both", "prefix", "alone", "store", "other database", "no history"],
 )
 def test_an_option_of_watching_without_effect_is_refused(command, words, fault):
     refused(command(*words.split()), 2, fault)

@@ -488,3 +488,9 @@ def test_a_prefix_goes_to_the_branch_and_keeps_the_history(cli, started):
     cli("watch redis://127.0.0.1:1/0")
     (_, prefixed), (_, bare) = started
     assert prefixed == bare | {"CYME_URL_PREFIX": "flower"}
+
+
+def test_the_store_reaches_the_watch_as_a_variable(cli, started):
+    cli("watch redis://127.0.0.1:1/0 --store postgresql://ann:hush@db/shop")
+    ((arguments, variables),) = started
+    assert (arguments, variables["CYME_STORE"]) == ([], "postgresql://ann:hush@db/shop")

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from cyme.branch.directory import DATABASE_FILE, MUTES_FILE, database_url
+from cyme.branch.directory import MUTES_FILE, database_url
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.storing.server import PART_BYTES
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
@@ -33,7 +33,9 @@ def test_the_store_has_no_password_and_a_successor_uses_its_own(start, sql):
     first.settle().kill()
     everything = b"".join(part for (part,) in sql("SELECT content FROM cyme.stored_files"))
     assert b"shop" in everything
-    assert not [it for it in ("hunter2", broker_digest(BROKER), "cyme_a_token") if it.encode() in everything]
+    assert not [
+        it for it in ("hunter2", broker_digest(BROKER), "cyme_a_token") if it.encode() in everything
+    ]
     rotated = BROKER.replace("hunter2", "rotated")
     (restored,) = records(start(broker=rotated)).load()
     assert restored.spec.broker.url == rotated

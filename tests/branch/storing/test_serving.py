@@ -8,7 +8,8 @@ from cyme.branch.directory import CLUSTER_TOKENS_FILE, MUTES_FILE
 from cyme.branch.storing import mirror, server
 from cyme.errors import DatabaseUnusable, SchemaTooNew, SettingsError
 from tests.branch.storing.conftest import task
-from tests.own_servers import transaction_pool
+from tests.own_servers import pgbouncer
+from tests.servers import is_required
 
 pytestmark = pytest.mark.postgres
 
@@ -34,7 +35,7 @@ def first(start):
 
 def test_a_second_watch_has_the_tokens_and_takes_over_after_a_stop(start, first):
     second = start()
-    assert not (second.is_writer or second.is_over() or second.store.has_tokens())
+    assert (second.is_writer, second.is_over(), second.store.has_tokens()) == (False,) * 3
     (first.directory / CLUSTER_TOKENS_FILE).write_text("revoked")
     first.settle()
     assert second.is_over()
@@ -47,7 +48,7 @@ def test_a_second_watch_has_the_tokens_and_takes_over_after_a_stop(start, first)
 
 
 def test_behind_a_pool_the_lease_expires_and_the_second_keeps_what_it_heard(start, url, sql):
-    with transaction_pool(url) as pooled:
+    with pgbouncer(url, "transaction", is_required=is_required("pgbouncer")) as pooled:
         first = start(url=pooled)
         first.write(task(1))
         first.settle().kill()

@@ -319,3 +319,8 @@ def test_a_password_of_airflow_applies_or_stops_the_start(start, cli, monkeypatc
     assert "--basic-auth" in cli("flower -A ann:secret", code=Exit.USAGE).err
     monkeypatch.setenv("AIRFLOW__CELERY__FLOWER_BASIC_AUTH_SECRET", "flower")
     assert "_AUTH_SECRET: " in cli("flower", code=Exit.USAGE).err
+
+
+def test_the_store_is_an_option_as_for_a_watch(start):
+    settings, notes = start(f"--broker {BROKER} flower --store postgres://ann:hush@db/shop")
+    assert (settings.store, notes) == ("postgres://ann:hush@db/shop", "")

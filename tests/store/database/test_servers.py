@@ -1,12 +1,8 @@
-import os
-import shutil
 import socket
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
-from urllib.parse import unquote, urlsplit
+from contextlib import ExitStack
+from urllib.parse import urlsplit
 
 import gevent
 import pytest
@@ -20,8 +16,8 @@ from cyme.errors import (
 )
 from cyme.store.database import servers, writer
 from tests import servers as rooms
+from tests.own_servers import pgbouncer
 from tests.proxy import FreezingProxy
-from tests.system.branches import free_port
 from tests.waiting import eventually
 
 from .samples import app
@@ -178,44 +174,8 @@ def _end_own_connection(session):
 @pytest.fixture
 def pooled(postgres_url):
     """Return what starts a PgBouncer of a pool mode before the database, and returns its URL."""
-    program = shutil.which("pgbouncer", path=f"{os.environ['PATH']}:/usr/sbin")
-    if program is None and rooms.is_required("pgbouncer"):
-        pytest.fail("pgbouncer is not installed")
-    if program is None:
-        pytest.skip("pgbouncer is not installed")
-    parts = urlsplit(postgres_url)
-    name, port = parts.path[1:], free_port()
-    login = f"user='{unquote(parts.username or 'postgres')}'"
-    if parts.password:
-        login += f" password='{unquote(parts.password)}'"
-    started = []
-
-    def start(mode):
-        settings.write_text(
-            f"[databases]\n{name} = host={parts.hostname} port={parts.port or 5432} {login}\n"
-            f"[pgbouncer]\nlisten_addr=127.0.0.1\nlisten_port={port}\nunix_socket_dir=\n"
-            f"auth_type=any\npool_mode={mode}\n"
-        )
-        as_user = ["-u", "nobody"] if os.getuid() == 0 else []  # it does not run as root
-        started.append(subprocess.Popen([program, "-q", *as_user, str(settings)]))
-        eventually(lambda: _answers(port))
-        return f"postgresql://cyme@127.0.0.1:{port}/{name}"
-
-    with tempfile.TemporaryDirectory() as directory:
-        Path(directory).chmod(0o755)
-        settings = Path(directory) / "pgbouncer.ini"
-        yield start
-        for each in started:
-            each.kill()
-            each.wait(10)
-
-
-def _answers(port):
-    try:
-        socket.create_connection(("127.0.0.1", port), 1).close()
-    except ConnectionRefusedError:
-        return False
-    return True
+    with ExitStack() as pools:
+        yield lambda mode: pools.enter_context(pgbouncer(postgres_url, mode, is_required=rooms.is_required("pgbouncer")))
 
 
 @pytest.mark.postgres
