@@ -38,8 +38,8 @@ from cyme.monitoring.history.writer import DAY_S, check_room
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.vitals import TaskSighting
 
-#: About this many rows of a table are sent or loaded at once.
-PAGE_ROWS: Final = 2_500
+#: About this many rows of a table are sent or loaded at once. A batch of the history fits.
+PAGE_ROWS: Final = 6_000
 
 #: The cursors of a table whose load has not begun, and of one that is loaded.
 UNLOADED: Final = inf

@@ -81,8 +81,8 @@ class StoredWatch:
                 return self._begin_writing(parts)
         except LoginRefused as exc:
             raise DatabaseUnusable(
-                f"The store {self._server.name} cannot be used: {exc} Check the user, the password "
-                "and the name of the database."
+                f"The store {self._server.name} cannot be used: {exc}. Check the user, the "
+                "password and the name of the database."
             ) from None
         return self._begin_waiting(parts)
 
@@ -191,10 +191,11 @@ class StoredWatch:
 
     def _begin_waiting(self, parts: ShutdownStack) -> Callable[[], bool]:
         second = _SecondWatch(self._directory, self._server)
+        parts.at_end(second.close)
         try:
             with self._server.transaction(BRIEF_S):
                 stored = self._server.stored()
-            own = parts.step("", partial(second.open, self._loaded), end=second.close)
+            own = second.open(self._loaded)
         except StorageUnavailable as exc:
             self._log.warn(
                 f"the watch starts when it can read its store {self._server.name}", str(exc)
