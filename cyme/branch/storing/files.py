@@ -5,11 +5,14 @@
 
 from __future__ import annotations
 
+import json
+import re
 import secrets
 import sqlite3
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +39,21 @@ STORED_FILES: Final = (
     ERRORS_FILE,
     LOG_FILE,
 )
+
+#: The columns of the records with the key of a broker, and those with a result backend. That is
+#: often the broker's server, with its password.
+_DIGESTS: Final = (
+    ("cyme_broker", "digest"),
+    ("cyme_app", "broker_id"),
+    ("cyme_instance", "broker_id"),
+)
+_BACKENDS: Final = (
+    ("cyme_app", "result_backend"),
+    ("cyme_instance", "result_backend"),
+    ("cyme_release", "content"),
+)
+
+_BROKER_IN_RELEASE: Final = re.compile(r'(?<="broker": \{"url": )"(?:[^"\\]|\\.)*"')
 
 #: The time of a file is coarse, so a change within this many nanoseconds may leave it as it is.
 _TICK_NS: Final = 20_000_000
@@ -77,37 +95,35 @@ def restore(directory: Path, files: Mapping[str, bytes], broker_url: str | None)
         Path(f"{path}-wal").unlink(missing_ok=True)  # SQLite would apply it to the new file
         replace_file(path, content)
     if broker_url and names.DATABASE_FILE in files:
+        own = broker_key(Broker(broker_url))
         with closing(sqlite3.connect(directory / names.DATABASE_FILE)) as db, db:
-            for digest, url in db.execute("SELECT digest, url FROM cyme_broker").fetchall():
-                if broker_key(Broker(url)) == broker_key(Broker(broker_url)):
-                    db.execute(
-                        "UPDATE cyme_broker SET url = ? WHERE digest = ?", (broker_url, digest)
-                    )
+            _change_brokers(db, lambda url: broker_url if broker_key(Broker(url)) == own else url)
 
 
 def _remove_secrets(db: sqlite3.Connection) -> None:
     """Remove the passwords of brokers from the records, and the results, which have no masks."""
     with db:
         db.execute("DELETE FROM cyme_result")
+        db.execute("UPDATE cyme_broker SET password = NULL")
         for digest, url in db.execute("SELECT digest, url FROM cyme_broker").fetchall():
-            if masked(url) != url:
-                _mask_broker(db, digest, url)
+            # With the digest of the URL, a reader could test guesses of its password.
+            digests = secrets.token_hex(32), digest
+            for table, column in _DIGESTS:
+                db.execute(f"UPDATE {table} SET {column} = ? WHERE {column} = ?", digests)
+            for secret, (table, column) in product(secrets_in(url), _BACKENDS):
+                logins = f":{secret}@", f":{MASK}@"
+                db.execute(f"UPDATE {table} SET {column} = replace({column}, ?, ?)", logins)
+        _change_brokers(db, masked)
     db.execute("VACUUM")  # unused bytes of the pages still have the old values
 
 
-def _mask_broker(db: sqlite3.Connection, digest: str, url: str) -> None:
-    # With the digest of the URL, a reader could test guesses of its password.
-    values = {"old": digest, "new": secrets.token_hex(32), "url": url, "masked": masked(url)}
-    db.execute(
-        "UPDATE cyme_broker SET digest = :new, url = :masked, password = NULL WHERE digest = :old",
-        values,
-    )
-    db.execute("UPDATE cyme_release SET content = replace(content, :url, :masked)", values)
-    for table in ("cyme_app", "cyme_instance"):
-        db.execute(f"UPDATE {table} SET broker_id = :new WHERE broker_id = :old", values)
-    for secret in secrets_in(url):  # a result backend is often the same server
-        login = f":{secret}@"
-        db.execute("UPDATE cyme_release SET content = replace(content, ?, ?)", (login, f":{MASK}@"))
-        db.execute(
-            "UPDATE cyme_app SET result_backend = NULL WHERE instr(result_backend, ?)", (login,)
-        )
+def _change_brokers(db: sqlite3.Connection, change: Callable[[str], str]) -> None:
+    """Change each URL of a broker. An app and its release must go on having the same one."""
+
+    def in_release(content: str) -> str:
+        return _BROKER_IN_RELEASE.sub(lambda url: json.dumps(change(json.loads(url[0]))), content)
+
+    db.create_function("changed", 1, change)
+    db.create_function("changed_in_release", 1, in_release)
+    db.execute("UPDATE cyme_broker SET url = changed(url)")
+    db.execute("UPDATE cyme_release SET content = changed_in_release(content)")

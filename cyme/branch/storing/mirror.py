@@ -274,9 +274,11 @@ class Mirror:
         self.has_work |= bool(left)
 
     def _new_cuts(self) -> dict[Table, float]:
-        expired = time.time() - self._kept_s
+        expired = self._server.now() - self._kept_s
         oldest = self._in_thread(self._index.oldest)
         cuts = {table: expired if at is None else at for table, at in oldest.items()}
+        # Both clocks must agree, so that a watch with a wrong date erases no task.
+        cuts |= {table: min(cuts[table], expired) for table in (TASKS, ATTEMPTS, SPANS)}
         if (beyond := self._server.newest_beyond(self._bytes_max)) is not None:
             cuts |= {table: max(cuts[table], beyond) for table in (TASKS, ATTEMPTS)}
             # The index still has these tasks, so only the store records their period.

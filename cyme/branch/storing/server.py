@@ -315,6 +315,9 @@ class Server:
         removed = self._run(f"DELETE FROM {name} WHERE ctid = ANY(ARRAY({some}))", (moment,))
         return removed.rowcount < REMOVED_MAX
 
+    def now(self) -> float:
+        return float(self._one("SELECT extract(epoch FROM now())")[0])
+
     def clear(self, table: Table) -> None:
         self._run(f"DELETE FROM cyme.stored_{table.name}")
 

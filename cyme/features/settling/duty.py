@@ -30,6 +30,7 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.attempts.timeline import ROUNDING_S
 from cyme.monitoring.collected import Collected
+from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
@@ -112,13 +113,16 @@ class Settling(PeriodicTask):
         now = self._clock.monotonic()
         if now - memory.searched_at < STORED_PERIOD_S:
             return
+        spans, _ = self._telemetry.queries.spans(timeout_s=CALL_TIMEOUT_S)
+        is_loading = any(each.reason == Reason.NOT_LOADED for each in spans)
 
         def is_wanted(row: TaskSighting) -> bool:
             is_recent = collected.ledger.recents.find(row.uuid) is not None
             return not is_recent and self._facts.is_of(collected.key, row)
 
         collected.ledger.stored = {it.uuid: it for it in stored_tasks(self._reports, is_wanted)}
-        memory.searched_at = now
+        if not is_loading:  # else the store may have further open tasks
+            memory.searched_at = now
 
     def _settle(self, collected: Collected, memory: _Memory) -> None:
         tasks = list(self._quiet_tasks(collected, memory))

@@ -9,9 +9,10 @@ from cyme.branch.directory import MUTES_FILE, database_url
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.storing.server import PART_BYTES
 from cyme.features.audit.file import AUDIT_FILE, AuditFile
-from cyme.models.records import App, Broker, Stamp, WorkerSpec
+from cyme.models.records import App, Broker, Release, ReleaseKind, Revision, Stamp, WorkerSpec
 from cyme.store.database.records import broker_digest
 from cyme.store.database.store import Database
+from cyme.values import replace
 from tests.branch.storing.conftest import BROKER
 
 pytestmark = pytest.mark.postgres
@@ -28,17 +29,28 @@ def test_the_store_has_no_password_and_a_successor_uses_its_own(start, sql):
     first = start()
     spec = WorkerSpec(broker=Broker(BROKER), result_backend=BROKER.replace("/0", "/1"))
     app = App(name="shop", spec=spec, stamp=Stamp(1, 0, "b1"), created_at=1.0, updated_at=1.0)
-    records(first).write([app], timeout_s=5)
+    earlier = replace(spec, broker=Broker(BROKER.replace("hunter2", "hunter1")))
+    release = Release(
+        app="shop",
+        name="1",
+        kind=next(iter(ReleaseKind)),
+        by="ann",
+        before=Revision(spec=earlier),
+        after=Revision(spec=spec),
+        app_created_at=1.0,
+        app_stamp=app.stamp,
+        stamp=app.stamp,
+    )
+    records(first).write([app, release], timeout_s=5)
     (first.directory / ADMIN_TOKEN_FILE).write_text("cyme_a_token")
     first.settle().kill()
     everything = b"".join(part for (part,) in sql("SELECT content FROM cyme.stored_files"))
     assert b"shop" in everything
-    assert not [
-        it for it in ("hunter2", broker_digest(BROKER), "cyme_a_token") if it.encode() in everything
-    ]
+    for secret in ("hunter1", "hunter2", broker_digest(BROKER), "cyme_a_token"):
+        assert secret.encode() not in everything
     rotated = BROKER.replace("hunter2", "rotated")
-    (restored,) = records(start(broker=rotated)).load()
-    assert restored.spec.broker.url == rotated
+    app, release = records(start(broker=rotated)).load()
+    assert (app.spec.broker.url, release.after.spec) == (rotated, app.spec)
 
 
 def test_only_the_changed_parts_of_a_file_are_sent(start, sql):

@@ -197,6 +197,15 @@ def test_the_store_keeps_as_many_days_as_the_directory(start, sql):
     assert sql("SELECT id FROM cyme.tasks ORDER BY 1") == [(task(2).uuid,), (task(3).uuid,)]
 
 
+def test_a_watch_with_a_wrong_date_erases_no_stored_task(start, sql):
+    watch = start()
+    watch.write(task(1))
+    watch.settle()
+    watch.write(task(365 * DAY_S), expiry_now=NOW + 365 * DAY_S)
+    watch.store._bounded_at = -1e9
+    assert (len(watch.settle().tasks()), stored(sql)) == (1, 2)
+
+
 def test_the_store_keeps_its_size_and_a_successor_names_the_rest(start, sql):
     first = start()
     first.write(*map(task, range(2000)))

@@ -2,12 +2,14 @@
 
 import pytest
 
+from cyme.features.settling import duty
 from cyme.features.settling.duty import LOOK_PERIOD_S, STORED_PERIOD_S
 from cyme.models.inspection import Failure, HeldTask, OwnCount, WorkerAnswer
 from cyme.models.task_events import Statement, WorkerEvent
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.vitals import QueueVitals
 from tests.controller.house import BROKER
 from tests.doubles import spy
@@ -259,6 +261,21 @@ def test_the_next_run_of_a_watch_settles_what_the_history_has_left_open(tmp_path
     running = second.service.task_reports.recent(TaskFilter(states=("STARTED",)))
     assert [each.uuid for each in running] == ["runs"]
     second.stop()
+
+
+def test_the_history_is_searched_until_it_is_loaded_from_the_store(tmp_path, monkeypatch):
+    watch = Watch(tmp_path)
+    searches = []
+    monkeypatch.setattr(duty, "stored_tasks", lambda *_: searches.append(1) or ())
+    spans = [Span(0.0, 1.0, "not-loaded")]
+    monkeypatch.setattr(watch.service.telemetry.queries, "spans", lambda **_: (spans, True))
+    watch.clock.advance(STORED_PERIOD_S)
+    watch.service.settling.settle()
+    spans.clear()
+    for _ in range(2):
+        watch.service.settling.settle()
+    assert len(searches) == 2
+    watch.stop()
 
 
 def test_the_pauses_begin_anew_when_an_old_task_may_be_back_at_the_broker(tmp_path):

@@ -175,7 +175,9 @@ def _end_own_connection(session):
 def pooled(postgres_url):
     """Return what starts a PgBouncer of a pool mode before the database, and returns its URL."""
     with ExitStack() as pools:
-        yield lambda mode: pools.enter_context(pgbouncer(postgres_url, mode, is_required=rooms.is_required("pgbouncer")))
+        yield lambda mode: pools.enter_context(
+            pgbouncer(postgres_url, mode, is_required=rooms.is_required("pgbouncer"))
+        )
 
 
 @pytest.mark.postgres
