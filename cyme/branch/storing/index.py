@@ -32,7 +32,7 @@ from cyme.branch.storing.tables import (
     Table,
     merged,
 )
-from cyme.monitoring.history import rows, schema
+from cyme.monitoring.history import rows, schema, volume_file
 from cyme.monitoring.history.columns import id_text
 from cyme.monitoring.history.writer import DAY_S, check_room
 from cyme.monitoring.missing_periods import Reason
@@ -112,6 +112,8 @@ class Index:
             db.execute("INSERT INTO link VALUES (?, ?, ?, 0)", link)
             for table in TABLES:
                 db.execute("REPLACE INTO cursors VALUES (?, ?)", (table.name, cursor))
+            if cursor > LOADED:
+                volume_file.ensure_label(db, now)
             self._mark_all()
             self._note_unloaded(now)
         self._read_cursors()

@@ -116,6 +116,12 @@ def _advance(db: sqlite3.Connection, volume: Volume, batch: Batch) -> Volume:
     return volume
 
 
+def ensure_label(db: sqlite3.Connection, now: float) -> None:
+    """Begin a volume. Tasks in a file without a label would pass for those of an earlier Cyme."""
+    if label_in(db) is None:
+        _set_label(db, Volume(secrets.token_hex(8), "", now, now, Mark(0, "")))
+
+
 def label_in(db: sqlite3.Connection) -> Volume | None:
     row = db.execute("SELECT label FROM volume").fetchone()
     return None if row is None else msgspec.json.decode(row[0], type=Volume)

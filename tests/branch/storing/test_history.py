@@ -163,6 +163,15 @@ def test_figures_of_a_watch_that_loads_add_up_and_replace_none(start, rounds):
     assert third.select("SELECT ended, totals.runs FROM minutes, totals") == [(count, count)]
 
 
+def test_a_successor_does_not_claim_to_have_listened_before_its_start(start):
+    first = start()
+    first.write(task(1), spans=[Span(NOW, NOW + 9)])
+    first.stop()
+    second = start().settle()
+    second.write(task(2))
+    assert second.select("SELECT since, until FROM spans") == [(NOW, NOW + 9)]
+
+
 def test_a_task_that_ends_under_the_next_watch_keeps_its_beginning(start, sql):
     first = start()
     first.write(task(1, state="STARTED", args="(7,)"))
