@@ -14,7 +14,7 @@ import json
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from itertools import chain
+from itertools import chain, compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -28,6 +28,7 @@ from cyme.monitoring.history.columns import (
     sighting,
     text_id,
 )
+from cyme.monitoring.history.words import indexed_text
 from cyme.monitoring.listing.merging import completed, is_outdated, lacks_beginning
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
@@ -98,26 +99,37 @@ WHERE state NOT IN ('SUCCESS', 'FAILURE')
 """
 
 
-def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
+def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> dict[int, str]:
+    """Write tasks, and return the texts that the index of words must get, by their positions."""
     begun = _with_open_rows(db, tasks)
     joined = (_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks)
-    uncounted = insert(db, [task for task in joined if task is not None])
+    whole = [task for task in joined if task is not None]
+    texts = list(map(indexed_text, whole))
+    positions, uncounted = insert(db, whole, texts)
     db.execute(_COUNT, (json.dumps(uncounted),))
+    return dict(compress(zip(positions, texts, strict=True), texts))
 
 
-def insert(db: sqlite3.Connection, whole: Sequence[TaskSighting]) -> list[int]:
-    """Store rows as they are, and return the positions of those that are not counted yet."""
+def insert(
+    db: sqlite3.Connection, whole: Sequence[TaskSighting], texts: Sequence[str] = ()
+) -> tuple[list[int], list[int]]:
+    """Store rows as they are, and return their positions and those that are not counted yet.
+
+    Without ``texts``, the index of words finds the rows later by itself.
+    """
     ids = _label_ids(db, list(set(map(_labels_of, whole))))
     write_texts(db, _texts_of(whole))
     columns = columns_of(whole)
     columns["labels"] = [ids[_labels_of(task)] for task in whole]
     positions = [position_of(task.at, task.uuid) for task in whole]
     columns["position"] = positions
+    if any(texts):
+        columns["is_indexed"] = [1 if each else None for each in texts]
     uncounted = _place(db, positions, columns.get("uuid", ()))
     rows = zip(*columns.values(), strict=True)
     execute(db, f"INSERT OR REPLACE INTO tasks ({', '.join(columns)}) VALUES {{}}", rows)
     _write_due_times(db, positions, whole)
-    return uncounted
+    return positions, uncounted
 
 
 def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:
