@@ -149,6 +149,7 @@ class NewTokenInfo(TypedInfo):
 class RevocationInfo(TypedInfo):
     """The branches that have not confirmed a revocation. They learn it when they return.
 
+    ``unconfirmed`` also has ``the store`` if the store of a watch lacks it.
     Of the tokens that the name has made, ``also_revoked`` have ended, and ``still_valid`` have not.
     """
 
