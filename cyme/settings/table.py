@@ -198,6 +198,11 @@ class Settings:
         "Links from each watched task to your tools, separated by white space, as in "
         "Logs=https://logs.example.com/?q={id}. They add to the parameter links of each app.",
     )
+    store: str | None = setting(
+        kinds.store,
+        "A PostgreSQL database that keeps the history and the state of the watch, so that it "
+        "needs no lasting disk.",
+    )
     watch_key_prefix: str | None = setting(
         kinds.words, "The global_keyprefix of the watched workers on Redis, without --watch-app."
     )
