@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import NamedTuple, Protocol
 
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, Needed, CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
@@ -154,7 +154,13 @@ class QueueBrowser(Protocol):
     """Reads the tasks that wait in queues."""
 
     def browse(
-        self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
+        self,
+        broker: Broker,
+        queues: Collection[str],
+        *,
+        may_take: bool,
+        timeout_s: float,
+        needed: Needed = EVERY_MESSAGE,
     ) -> AbstractContextManager[QueuePass]:
         """Begin a pass that reads for at most ``timeout_s`` seconds.
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Set
+
 from msgspec import Struct
 
 from cyme.text.arguments import Unmasked
@@ -20,6 +22,23 @@ class OpenTask(Struct, frozen=True, gc=False):
     is_retry: bool = False
     unmasked: Unmasked | None = None  # its arguments, as the headers of its message have them
     shadow: str = ""
+
+
+class Needed(Struct, frozen=True, kw_only=True):
+    """The messages that the reader of some queues needs. A pass may yield others too.
+
+    Attributes:
+        names: The names or shadow names of their tasks; None for all.
+        has_id: Whether the task of an id is needed under any name.
+        first: If it is set, only so many of the oldest messages are needed. The rest stays unread.
+    """
+
+    names: Set[str] | None = None
+    has_id: Callable[[str], bool] = lambda _uuid: False
+    first: int | None = None
+
+
+EVERY_MESSAGE = Needed()
 
 
 class Holdings(Struct, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from cyme.brokers.surveys import AlarmFollower, Peek
 from cyme.errors import CymeError
-from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, Needed, CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
@@ -165,7 +165,13 @@ class FakeBrowser:
 
     @contextmanager
     def browse(
-        self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
+        self,
+        broker: Broker,
+        queues: Collection[str],
+        *,
+        may_take: bool,
+        timeout_s: float,
+        needed: Needed = EVERY_MESSAGE,
     ) -> Iterator[FakePass]:
         if self.failure is not None:
             raise self.failure

@@ -6,6 +6,9 @@ from collections.abc import Sequence
 from itertools import compress
 from typing import Any, Final
 
+import msgpack
+from redis import ResponseError
+
 #: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
 
@@ -29,6 +32,17 @@ OLDEST_SCRIPT: Final = f"""
 local bytes = redis.pcall('MEMORY', 'USAGE', KEYS[1])
 if type(bytes) == 'number' and bytes > ARGV[2] * redis.call('LLEN', KEYS[1]) then return {{''}} end
 {READ_SCRIPT}"""
+
+#: A range of a list as one string. redis-py takes longer to parse a message than to use it.
+RANGE_SCRIPT: Final = "return cmsgpack.pack(redis.call('LRANGE', KEYS[1], ARGV[1], ARGV[2]))"
+
+
+def elements(client: Any, key: str, first: int, last: int) -> list[bytes]:
+    """Return what ``LRANGE`` returns."""
+    try:
+        return list(msgpack.unpackb(client.eval(RANGE_SCRIPT, 1, key, first, last), raw=True))
+    except ResponseError:  # the server may refuse scripts
+        return list(client.lrange(key, first, last))
 
 
 def filled_lists(client: Any, keys: Sequence[str]) -> dict[str, Any]:

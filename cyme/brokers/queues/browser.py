@@ -3,7 +3,7 @@
 Laws:
 
 * no task is lost, and those that are read from a queue keep their order;
-* a task that waits from the beginning of a pass to its end is yielded, or counted as unread.
+* a needed task that waits from the beginning of a pass to its end is yielded, or counted as unread.
 """
 
 from __future__ import annotations
@@ -28,8 +28,9 @@ from cyme.brokers.queues.amqp_pass import (
 from cyme.brokers.queues.messages import PAGE
 from cyme.brokers.queues.redis_pass import RedisReader
 from cyme.brokers.surveys import Peek, QueuePass
+from cyme.greenlets.cooperation import give_way
 from cyme.models.broker import RABBITMQ, REDIS
-from cyme.models.open_tasks import OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, Needed, OpenTask
 from cyme.models.records import Broker
 
 CONNECT_TIMEOUT_S: Final = 5.0
@@ -51,7 +52,13 @@ class KombuBrowser:
 
     @contextmanager
     def browse(
-        self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
+        self,
+        broker: Broker,
+        queues: Collection[str],
+        *,
+        may_take: bool,
+        timeout_s: float,
+        needed: Needed = EVERY_MESSAGE,
     ) -> Iterator[QueuePass]:
         if broker.kind not in (RABBITMQ, REDIS):
             raise broker.kind.refusal("Searches in queues")
@@ -61,7 +68,7 @@ class KombuBrowser:
             with answering(broker, CONNECT_TIMEOUT_S):
                 connect(connection)
                 reader = (
-                    RedisReader(connection, names, deadline)
+                    RedisReader(connection, names, deadline, needed)
                     if broker.kind is REDIS
                     else AmqpReader(connection, names, deadline, may_take=may_take)
                 )
@@ -99,7 +106,7 @@ class _Pass:
             if not page:
                 return
             yield from filter(None, page)
-            gevent.sleep(YIELD_S)
+            give_way()
 
     def close(self) -> None:
         steps = self._reader.give_back()

@@ -4,23 +4,45 @@ from __future__ import annotations
 
 import time
 from binascii import a2b_base64
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
-from typing import Any
+from typing import Any, Final
 
+import msgspec
 import redis
 from kombu import Connection
 
 from cyme.brokers.connection.redis_layouts import learn, lists_of
-from cyme.brokers.connection.redis_lists import OF_LIMITS
+from cyme.brokers.connection.redis_lists import OF_LIMITS, elements
 from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
-from cyme.models.open_tasks import OpenTask
+from cyme.models.open_tasks import Needed, OpenTask
+
+#: A page of a list has about this many bytes, and at most this many messages.
+PAGE_BYTES: Final = 512 * 1024
+PAGE_MAX: Final = 1_000
+
+
+class _Names(msgspec.Struct, gc=False):
+    id: str
+    task: str
+    shadow: str | None = None
+
+
+class _Named(msgspec.Struct, gc=False):
+    """The part of a message that decides whether it is needed. msgspec skips the rest quickly."""
+
+    headers: _Names
+
+
+_decode_named = msgspec.json.Decoder(_Named).decode
 
 
 class RedisReader:
     """Reads the lists of queues, and the hash of the messages that workers have taken."""
 
-    def __init__(self, connection: Connection, queues: Sequence[str], deadline: float) -> None:
+    def __init__(
+        self, connection: Connection, queues: Sequence[str], deadline: float, needed: Needed
+    ) -> None:
         self.unread: dict[str, int] = {}
         self.unreadable: dict[str, str] = {}
         self._channel = connection.default_channel
@@ -29,6 +51,8 @@ class RedisReader:
         self._prefix = self._channel.global_keyprefix
         self._queues = queues
         self._deadline = deadline
+        self._needed = needed
+        self._room = needed.first
 
     def read(self) -> Iterator[OpenTask | None]:
         # Messages move both ways between the hash and the lists, so the hash is read twice.
@@ -45,8 +69,12 @@ class RedisReader:
                 for _, key in part:
                     pipeline.llen(key)
                 lengths = pipeline.execute()
-            for queue, key in compress(part, lengths):
-                yield from self._waiting(queue, key)
+            for (queue, key), length in compress(zip(part, lengths, strict=True), lengths):
+                if self._room is not None and length > self._room:
+                    yield from self._oldest(queue, key, self._room, length)
+                else:
+                    yield from self._waiting(queue, key)
+                self._room = self._room and max(0, self._room - length)
             yield None
         yield from self._taken()
 
@@ -67,18 +95,44 @@ class RedisReader:
 
         New messages arrive at the left, which only repeats some tasks. Workers take from the right.
         """
-        messages: list[OpenTask | None] = []
+        tasks: list[OpenTask | None] = []
+        first = 0
+        count = PAGE
         while time.monotonic() < self._deadline:
-            page = self._client.lrange(key, len(messages), len(messages) + PAGE - 1)
-            messages += (_enveloped(json_or_none(each), queue) for each in page)
-            if len(page) < PAGE:
+            page = elements(self._client, key, first, first + count - 1)
+            tasks += self._tasks_in(page, queue)
+            first += len(page)
+            if len(page) < count:
                 break
+            count = _next_count(page)
             yield from [None] * PAGE  # so that the pass yields to other greenlets
         else:
-            left = self._client.llen(key) - len(messages)
-            if left > 0:
-                self.unread[queue] = self.unread.get(queue, 0) + left
-        yield from reversed(messages)
+            self._leave(queue, self._client.llen(key) - first)
+        yield from reversed(tasks)
+
+    def _oldest(self, queue: str, key: str, count: int, length: int) -> Iterator[OpenTask | None]:
+        """Yield the tasks of the ``count`` oldest messages of a list, and leave the others."""
+        for done in range(0, count, PAGE):
+            page = elements(self._client, key, -min(count, done + PAGE), -done - 1)
+            yield from self._tasks_in(reversed(page), queue)
+        self._leave(queue, length - count)
+
+    def _leave(self, queue: str, count: int) -> None:
+        if count > 0:
+            self.unread[queue] = self.unread.get(queue, 0) + count
+
+    def _tasks_in(self, messages: Iterable[bytes], queue: str) -> list[OpenTask | None]:
+        return [_enveloped(json_or_none(it), queue) for it in filter(self._is_needed, messages)]
+
+    def _is_needed(self, message: bytes) -> bool:
+        names = self._needed.names
+        if names is None:
+            return True
+        try:
+            named = _decode_named(message).headers
+        except (ValueError, RecursionError):  # Celery's first protocol has the name in the body
+            return True
+        return named.task in names or named.shadow in names or self._needed.has_id(named.id)
 
     def _taken(self) -> Iterator[OpenTask | None]:
         key = f"{self._prefix}{self._channel.unacked_key}"
@@ -90,6 +144,12 @@ class RedisReader:
                     yield _enveloped(envelope, "")
                 case _:
                     yield None
+
+
+def _next_count(page: Sequence[bytes]) -> int:
+    """Return how many messages the next page has, if they are as large as those of a page."""
+    fitting = PAGE_BYTES * len(page) // (1 + sum(map(len, page)))
+    return min(max(PAGE, fitting), PAGE_MAX)
 
 
 def _enveloped(envelope: object, queue: str) -> OpenTask | None:

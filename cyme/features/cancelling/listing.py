@@ -126,7 +126,7 @@ class WaitingSearch(UseCases):
             )
         return WaitingMatches(
             tasks=tuple(tasks),
-            count=len(waiting),
+            count=len(waiting) + finds.counted,
             needs_peek=bool(finds.unread) and broker.kind.lends_messages and not request.may_take,
             notes=(*unloaded.warnings, *_notes(finds)),
         )

@@ -162,12 +162,13 @@ class CancelRun(UseCases):
     def look(self, timeout_s: float) -> Finds:
         """Find the matching tasks, and cancel none."""
         with ExitStack() as passes:
-            search = self._search(passes, timeout_s)
+            search = self._search(passes, timeout_s, is_list=True)
             matches, _ = self._matches(search)
         problems = [warning for each in self._reports for warning in each.warnings]
         unlisting = [] if self._waiting.shows_taken else self._unlisting()
         problems += self._waiting.problems
-        return Finds(search, matches, self._waiting.unread, unlisting, problems)
+        unread = self._waiting.unread
+        return Finds(search, matches, self._waiting.counted, unread, unlisting, problems)
 
     def _cancel(self, search: CancelSearch, uuids: Sequence[str]) -> None:
         # A group's id covers its tasks. So it comes first, and is sent even if there is no room.
@@ -192,7 +193,7 @@ class CancelRun(UseCases):
 
     # --- finding ---------------------------------------------------------------------------------
 
-    def _search(self, passes: ExitStack, timeout_s: float) -> CancelSearch:
+    def _search(self, passes: ExitStack, timeout_s: float, *, is_list: bool = False) -> CancelSearch:
         with late_branches() as late:
             search = self._new_search()
         if late and self._request.lasting_id is None:
@@ -201,8 +202,12 @@ class CancelRun(UseCases):
         # Tasks keep starting until they are cancelled, so ping workers while reading queues.
         finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
         passes.callback(finding.kill)
-        if self._request.includes_queues:
-            self._read_queues(search, passes, timeout_s)
+        try:
+            if self._request.includes_queues:
+                self._waiting.read(search, passes, timeout_s, is_list=is_list)
+        except CymeError as exc:
+            warning = f"The tasks that wait in queues are not known. {exc.detail}"
+            self._reports.append(shortfall(warning))
         finding.get()
         self._ask_workers(search)
         return search
@@ -283,13 +288,6 @@ class CancelRun(UseCases):
 
     def _includes_any(self, queues: Sequence[str]) -> bool:
         return any(map(self._waiting.includes, queues))
-
-    def _read_queues(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
-        try:
-            self._waiting.read(search, passes, timeout_s)
-        except CymeError as exc:
-            warning = f"The tasks that wait in queues are not known. {exc.detail}"
-            self._reports.append(shortfall(warning))
 
     def _ask_workers(self, search: CancelSearch) -> None:
         self._holdings = self._ask(

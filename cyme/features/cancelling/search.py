@@ -23,7 +23,7 @@ from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
-from cyme.models.open_tasks import Holdings, OpenTask
+from cyme.models.open_tasks import Holdings, Needed, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.values.matching import has_gap
@@ -134,6 +134,15 @@ class CancelSearch:
     def room(self) -> int:
         """How many new ids fit beside those of cancelled tasks that still wait."""
         return max(0, cancelled_tasks.COUNT_MAX - len(self.still_waiting))
+
+    @property
+    def needed(self) -> Needed:
+        """The messages that can change the result."""
+        names = self.request.wanted.names
+        return Needed(
+            names=None if names is None or self.request.uuid else frozenset(names),
+            has_id=lambda uuid: uuid in self.by_events or self.cancelled.has_entry(uuid),
+        )
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
@@ -286,13 +295,15 @@ class Finds(NamedTuple):
     """What a search has found, and what it could not read.
 
     Attributes:
-        unread: The number of unread messages, by queue.
+        counted: The number of further matches, whose messages were not read.
+        unread: The number of other unread messages, by queue.
         unlisting: The workers that have not listed all their tasks.
         problems: Sentences on the queues and histories that could not be read.
     """
 
     search: CancelSearch
     matches: Mapping[str, Match]
+    counted: int
     unread: Mapping[str, int]
     unlisting: Collection[str]
     problems: Collection[str]

@@ -6,7 +6,7 @@ Tasks wait in queues, and in the *lines* of limits.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Final
 
@@ -19,8 +19,9 @@ from cyme.features.cancelling.search import CancelRequest, CancelSearch
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.clock import Clock
+from cyme.models.open_tasks import Needed
 from cyme.models.records import Broker
-from cyme.monitoring.listing.filters import TaskFilter
+from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
 from cyme.text.words import counted, listed
 from cyme.values import replace
 
@@ -31,6 +32,9 @@ READING_FOR_ID_S: Final = 3.0
 #: The broker has at least this long to list the lines of an app's limits, in seconds.
 LINES_S_MIN: Final = 3.0
 
+#: If every message matches, a list reads this many, and takes the others from the queues' depths.
+READ_FOR_LIST: Final = 2 * LIMIT_MAX
+
 
 class WaitingTasks:
     """One reading of one broker.
@@ -38,6 +42,7 @@ class WaitingTasks:
     Attributes:
         has_read_all: Whether every message that could match was read.
         shows_taken: Whether the broker also showed the messages that workers have reserved.
+        counted: The messages that match without being read. Only a list leaves such messages.
     """
 
     def __init__(
@@ -62,6 +67,7 @@ class WaitingTasks:
         self.cancelled = cancelled
         self.has_read_all = False
         self.shows_taken = False
+        self.counted = 0
         self._unread: Counter[str] = Counter()  # by queue
         self._unreadable: dict[str, str] = {}  # why no cancel can read a queue
         self._doubts: dict[str, str] = {}  # why a queue may have messages that were not found
@@ -78,8 +84,13 @@ class WaitingTasks:
 
     # --- reading ---------------------------------------------------------------------------------
 
-    def read(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
+    def read(
+        self, search: CancelSearch, passes: ExitStack, timeout_s: float, *, is_list: bool
+    ) -> None:
         """Add the waiting tasks to a search. Taken messages go back when ``passes`` closes.
+
+        Args:
+            is_list: Whether the caller needs only the first matches, and the number of all.
 
         Raises:
             CymeError: The broker cannot be read. The search keeps what was read until then.
@@ -91,7 +102,7 @@ class WaitingTasks:
         deadline = self.clock.monotonic() + reading_s
         # Tasks move both ways between queues and lines, so the lines are read twice.
         self._read_lines(search, passes, deadline)
-        self._read_queues(search, passes, deadline)
+        self._read_queues(search, passes, deadline, is_list=is_list)
         self._unread.update(self._read_lines(search, passes, deadline))
         self.has_read_all = not self._unread
 
@@ -100,7 +111,9 @@ class WaitingTasks:
         request = self.request
         return request.uuid is None and (request.may_take or not request.dry_run)
 
-    def _read_queues(self, search: CancelSearch, passes: ExitStack, deadline: float) -> None:
+    def _read_queues(
+        self, search: CancelSearch, passes: ExitStack, deadline: float, *, is_list: bool
+    ) -> None:
         named = self.request.wanted.queues or ()
         left = {queue for queue in (*self.plan.queues, *named) if self.includes(queue)}
         # Each queue is read with the settings of its own app. The plan's broker reads the rest.
@@ -108,12 +121,17 @@ class WaitingTasks:
             queues = left if broker == self.plan.broker else left & own_queues
             left = left - queues
             left_s = deadline - self.clock.monotonic()
+            is_counted = is_list and self._matches_every_message(queues)
+            needed = Needed(first=READ_FOR_LIST) if is_counted else search.needed
             browsing = self.browser.browse(
-                broker, queues, may_take=self._may_take, timeout_s=left_s
+                broker, queues, may_take=self._may_take, timeout_s=left_s, needed=needed
             )
             waiting = passes.enter_context(browsing)
             search.add_waiting(waiting)
-            self._unread.update(waiting.unread)
+            if is_counted and waiting.shows_taken:
+                self.counted += sum(waiting.unread.values())
+            else:
+                self._unread.update(waiting.unread)
             for queue, why in waiting.unreadable.items():
                 (self._unreadable if queue in waiting.unread else self._doubts)[queue] = why
             self.shows_taken = waiting.shows_taken
@@ -130,7 +148,7 @@ class WaitingTasks:
                 continue
             left_s = deadline - self.clock.monotonic()
             browsing = self.browser.browse(
-                broker, queue_of, may_take=self._may_take, timeout_s=left_s
+                broker, queue_of, may_take=self._may_take, timeout_s=left_s, needed=search.needed
             )
             waiting = passes.enter_context(browsing)
             # A filter names the queue that a task was sent to, and not its line.
@@ -186,7 +204,9 @@ class WaitingTasks:
             return Cancelled()
         where = f"{counted(unread, 'message')} in {listed(sorted(self._unread))}"
         if self.request.dry_run and not self.shows_taken:
-            if self._matches_every_message():
+            # The cancel itself may reach its limit.
+            is_few = unread < min(self.request.wanted.limit, cancelled_tasks.COUNT_MAX) // 2
+            if is_few and self._matches_every_message(self._unread):
                 return Cancelled(count=unread)
             broker = self.plan.broker.kind.name
             why = f"{broker} marks a message that is read as redelivered, so a dry run reads none."
@@ -195,19 +215,17 @@ class WaitingTasks:
             return Cancelled(unread=unread)  # workers recognize those tasks by that id
         return shortfall(f"Not read, and not cancelled: {where}. Cancel again.", unread)
 
-    def _matches_every_message(self) -> bool:
-        """Return whether the depth of the unread queues is the number of their matches."""
+    def _matches_every_message(self, queues: Iterable[str]) -> bool:
+        """Return whether the depth of some queues is the number of their matches."""
         task_filter = self.request.wanted
         by_queue = TaskFilter(
             apps=task_filter.apps, queues=task_filter.queues, limit=task_filter.limit
         )
         if self.request.uuid is not None or task_filter != by_queue:
             return False
-        for queue in self._unread:
+        for queue in queues:
             apps = self.plan.queues.get(queue)
             if not apps or not apps <= set(task_filter.apps or apps):
                 return False  # the queue may have tasks of other apps
-        if self._unread.total() >= min(task_filter.limit, cancelled_tasks.COUNT_MAX) // 2:
-            return False  # the cancel itself may reach its limit
         # Some of the messages may be those of tasks that are cancelled already.
         return not self.cancelled.has_since(self.clock.wall() - cancelled_tasks.RECENT_S)
