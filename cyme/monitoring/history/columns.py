@@ -142,26 +142,51 @@ DETAILS: Final = ", ".join(map(selected, _DETAILED))
 _BRIEF: Final = ["NULL" if name in VALUES else selected(name) for name in _LISTED]
 BRIEF_COLUMNS: Final = ", ".join(["tasks.position", DUE, *_BRIEF])
 
-_READ: Final = [
-    (name, FIELDS[name].kind is Kind.MOMENT, _STORAGES[FIELDS[name].kind].read)
-    for name in ("due_at", *_LISTED, *_DETAILED)
-]
+#: The fields of a row after its position.
+_READ: Final = ("due_at", *_LISTED, *_DETAILED)
+
+#: It has the value that a field gets from a null or an empty text.
+_BLANK: Final = TaskSighting(uuid="")
 
 
 def sighting(row: Sequence[Any]) -> TaskSighting:
-    """Return the task of a row of ``COLUMNS``, with or without ``DETAILS``."""
-    at = moment_at(row[0])
-    values: dict[str, Any] = {}
-    for (name, is_moment, read), value in zip(_READ, row[1:], strict=False):
-        if value is None or value == "":
-            continue
-        values[name] = at - value / 1000 if is_moment else read(value) if read else value
-    if values.get("state", TaskState.PENDING) not in UNDER_WAY:
-        values["ended_at"] = at
-    if "traceback" in values:
-        values["place"] = location_in(values["traceback"], values.get("name", "")) or None
-    if values.get("parent") == values["uuid"]:  # an earlier release has stored that for a retry
-        del values["parent"]
-    if len(row) <= len(_READ):
-        values.pop("traceback", None)
-    return TaskSighting(at=at, **values)
+    return sightings([row])[0]
+
+
+def sightings(rows: Sequence[Sequence[Any]]) -> list[TaskSighting]:
+    """Return the tasks of rows of ``COLUMNS``, with or without ``DETAILS``.
+
+    It works column by column, so the fields that no task has cost next to nothing.
+    """
+    if not rows:
+        return []
+    positions, *stored = zip(*rows, strict=True)
+    times = list(map(moment_at, positions))
+    fields: dict[str, Sequence[Any]] = {"at": times}
+    for name, values in zip(_READ, stored, strict=False):
+        if any(values) or 0 in values or name in {"uuid", "name", "state"}:
+            fields[name] = _read(name, values, times)
+    states = zip(fields["state"], times, strict=True)
+    fields["ended_at"] = [None if state in UNDER_WAY else at for state, at in states]
+    if "traceback" in fields:
+        failures = zip(fields["traceback"], fields["name"], strict=True)
+        fields["place"] = [(text and location_in(text, name)) or None for text, name in failures]
+    if "parent" in fields:  # an earlier release has stored a retry as its own parent
+        pairs = zip(fields["parent"], fields["uuid"], strict=True)
+        fields["parent"] = [None if parent == uuid else parent for parent, uuid in pairs]
+    if len(stored) < len(_READ):
+        fields.pop("traceback", None)
+    by_task = zip(*fields.values(), strict=True)
+    return [TaskSighting(**dict(zip(fields, each))) for each in by_task]  # noqa: B905 - it is slow
+
+
+def _read(name: str, values: Sequence[Any], times: Sequence[float]) -> Sequence[Any]:
+    kind = FIELDS[name].kind
+    if kind is Kind.MOMENT:
+        pairs = zip(times, values, strict=True)
+        return [None if ms is None else at - ms / 1000 for at, ms in pairs]
+    blank = getattr(_BLANK, name)
+    read = _STORAGES[kind].read
+    if read is None:
+        return [each or blank for each in values]
+    return [blank if each is None or each == "" else read(each) for each in values]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.columns import COLUMNS, sightings
 from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.search import conditions_of
 from cyme.monitoring.listing.filters import TaskFilter, bounds_of
@@ -52,4 +52,4 @@ def first(
             f" ORDER BY {by} LIMIT :limit"
         )
         query = f"SELECT {COLUMNS} {_FROM} WHERE position IN ({positions})"
-        return [sighting(row) for row in db.execute(query, values | given)]
+        return sightings(db.execute(query, values | given).fetchall())

@@ -24,7 +24,7 @@ from cyme.monitoring.history.columns import (
     DETAILS,
     packed_id,
     selected,
-    sighting,
+    sightings,
 )
 from cyme.monitoring.history.connections import limit_time, reading
 from cyme.monitoring.history.text_conditions import (
@@ -68,6 +68,10 @@ _WITH_LABELS: Final = "CROSS JOIN labels ON labels.id = tasks.labels"
 _FROM: Final = f"FROM tasks {_WITH_LABELS}"
 _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
 
+#: What a scan of the newest rows reads: a table, and the condition that its index needs.
+_ALL: Final = ("tasks", "true")
+_NO_SUCCESSES: Final = ("tasks INDEXED BY unsuccessful_tasks", schema.MAY_BE_NO_SUCCESS)
+
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
 _RELATED: Final = {
     "root": "(root = :root OR uuid = :root)",
@@ -87,20 +91,19 @@ _TEXTS_PART: Final = 0.7
 
 def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
     """Return the full records of tasks. Raises the same errors as ``search``."""
-    query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid = ?"
+    query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid IN ({schema.LISTED_IDS})"
     with reading(path, timeout_s) as db:
-        rows = [db.execute(query, (packed_id(uuid),)).fetchone() for uuid in uuids]
-    return [sighting(row) for row in rows if row is not None]
+        return sightings(db.execute(query, schema.listed_ids(uuids)).fetchall())
 
 
 def find_with_oldest(
     path: Path, uuids: Sequence[str], timeout_s: float
 ) -> tuple[list[TaskSighting], float]:
     """Return the result of ``find`` and the time of the oldest task, or infinity for no tasks."""
-    sightings = find(path, uuids, timeout_s / 2)
+    tasks = find(path, uuids, timeout_s / 2)
     with reading(path, timeout_s / 2) as db:
         (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
-    return sightings, float("inf") if oldest is None else moment_at(oldest)
+    return tasks, float("inf") if oldest is None else moment_at(oldest)
 
 
 def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matches:
@@ -125,7 +128,7 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             " ORDER BY position DESC",
             (json.dumps(positions),),
         ).fetchall()
-        return Matches([sighting(row) for row in rows], is_late=not is_in_time)
+        return Matches(sightings(rows), is_late=not is_in_time)
 
 
 def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
@@ -189,6 +192,8 @@ class _Search:
             related.append(words.WITH_GAP)
         #: Whether the index of labels reaches the tasks without reading many others.
         self._is_rare = not related and bool(is_no_success or wanted.names or wanted.workers)
+        #: Whether a scan can leave out the successes, and then finds many matches.
+        self._is_by_state = bool(is_no_success) and not (related or wanted.names or wanted.workers)
         if wanted.hint and wanted.hint.texts:
             has_texts, values = hints.may_have_texts(wanted.hint.texts)
             self._values |= values
@@ -222,12 +227,14 @@ class _Search:
             fits += f" AND ({self._labels_fit} OR {ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
+        table, is_scanned = _NO_SUCCESSES if self._is_by_state else _ALL
         row = self._db.execute(
-            "SELECT position FROM tasks WHERE position < ? ORDER BY position DESC LIMIT 1 OFFSET ?",
+            f"SELECT position FROM {table} WHERE {is_scanned} AND position < ?"
+            " ORDER BY position DESC LIMIT 1 OFFSET ?",
             (self._until, self._rows_to_scan()),
         ).fetchone()
         first = self._from if row is None else max(self._from, row[0])
-        positions = self._newest(fits, first, self._until)
+        positions = self._newest(f"{is_scanned} AND {fits}", first, self._until, table)
         if len(positions) < self._limit and first > self._from:
             positions += self._by_indexes(first, self._limit - len(positions))
         return positions
@@ -237,7 +244,9 @@ class _Search:
         usual = NEWEST_READ if self._wanted.text else NEWEST_ROWS
         if self._limit < LIMIT_MAX:
             return usual
-        return 0 if self._is_rare else max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
+        if self._is_rare and not self._is_by_state:
+            return 0
+        return max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
 
     def with_texts(self, found: Sequence[int]) -> tuple[list[int], bool]:
         """Add the tasks whose texts match, and return whether there was time to read them all."""
@@ -366,9 +375,9 @@ class _Search:
             )
         return sorted(set(positions), reverse=True)[:limit]
 
-    def _newest(self, where: str, first: int, until: int) -> list[int]:
+    def _newest(self, where: str, first: int, until: int, table: str = "tasks") -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
-        source = f"FROM tasks {_labels_for(where)}"
+        source = f"FROM {table} {_labels_for(where)}"
         return self._positions_of(
             f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",

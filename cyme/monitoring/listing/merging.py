@@ -10,7 +10,10 @@ Laws:
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from heapq import merge
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -143,19 +146,23 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
 
 def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
-    latest: dict[str, tuple[int, TaskSighting]] = {}
-    whole_to = 0
-    for part in parts:
-        ordered = [(position_of(task.at, task.uuid), task) for task in tasks_in(part)]
-        for position, task in ordered:
-            at, other = latest.get(task.uuid, (position, task))
-            latest[task.uuid] = (
-                max(at, position),
-                (completed(task, other) if at <= position else completed(other, task)),
-            )
-        if ordered and not part.is_whole:
-            whole_to = max(whole_to, ordered[-1][0])
-    every = sorted(latest.values(), key=lambda each: each[0], reverse=True)
-    page = [each for each in every if each[0] >= whole_to][: wanted.limit]
-    has_more = bool(page) and (whole_to > 0 or len(page) < len(every))
-    return TaskList(tasks=tuple(task for _, task in page), cursor=page[-1][0] if has_more else None)
+    lists = [(tasks_in(part), part.is_whole) for part in parts]
+    ends = (_position(tasks[-1]) for tasks, is_whole in lists if tasks and not is_whole)
+    whole_to = max(ends, default=0)
+    # Each task has the place of its newest record, even if an earlier one is shown.
+    newest: list[TaskSighting] = []
+    shown: dict[str, TaskSighting] = {}
+    for task in merge(*(tasks for tasks, _ in reversed(lists)), key=_position, reverse=True):
+        later = shown.get(task.uuid)
+        if later is None:
+            newest.append(task)
+        shown[task.uuid] = task if later is None else completed(later, task)
+    certain = bisect_right(newest, -whole_to, key=lambda task: -_position(task))
+    count = min(certain, wanted.limit)
+    has_more = count > 0 and (whole_to > 0 or count < len(newest))
+    cursor = _position(newest[count - 1]) if has_more else None
+    return TaskList(tasks=tuple(islice(shown.values(), count)), cursor=cursor)
+
+
+def _position(task: TaskSighting) -> int:
+    return position_of(task.at, task.uuid)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence, Set
 from contextlib import suppress
-from heapq import nlargest, nsmallest
-from itertools import chain
+from heapq import merge, nlargest, nsmallest
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Final
 
@@ -59,8 +59,9 @@ class KnownTasks:
         others = (task for task in in_memory.values() if task.uuid not in joined)
         latest = map(self._sighting, nlargest(limit, filter(matches, others), _position))
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
-        tasks = [*latest, *filter(matches, joined.values()), *written.tasks]
-        return Matches(nlargest(limit, tasks, _position), written.is_late)
+        unwritten = sorted([*latest, *filter(matches, joined.values())], key=_position, reverse=True)
+        tasks = merge(unwritten, written.tasks, key=_position, reverse=True)
+        return Matches(list(islice(tasks, limit)), written.is_late)
 
     def first(
         self, wanted: TaskFilter, order: TaskOrder, limit: int, *, timeout_s: float
