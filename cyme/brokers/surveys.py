@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import NamedTuple, Protocol
 
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.open_tasks import EVERY_MESSAGE, Needed, CancelOutcome, Holdings, OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, CancelOutcome, Holdings, Needed, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile

@@ -15,11 +15,8 @@ from cyme.text.urls import MASK
 from cyme.text.values import CUT
 
 #: What senders write in place of a secret, with ``argsrepr`` and ``kwargsrepr``.
-_PLACEHOLDER = re.compile(
-    # Python scans a text quickly only if each choice begins with a plain character of one case.
-    r"\*\*\*|\u2022\u2022\u2022|redacted"
-    r"|<(hidden|secret|filtered)[>\]]|\[(hidden|secret|filtered)[>\]]"
-)
+_PLACEHOLDERS = (b"***", "\N{BULLET}".encode() * 3, b"redacted")
+_IN_BRACKETS = re.compile(rb"[<\[](hidden|secret|filtered)[>\]]")
 
 
 def positional_in(text: str | None) -> list[Any] | None:
@@ -66,7 +63,9 @@ def _has_backslash(text: str) -> bool:
 
 
 def _is_incomplete(value: str) -> bool:
-    return value.endswith(CUT) or _PLACEHOLDER.search(value.lower()) is not None
+    lower = value.encode(errors="replace").lower()  # far quicker than that of a text beyond ASCII
+    has_placeholder = any(each in lower for each in _PLACEHOLDERS) or _IN_BRACKETS.search(lower)
+    return value.endswith(CUT) or bool(has_placeholder)
 
 
 def _as_json(value: object) -> Any:

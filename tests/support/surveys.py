@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from cyme.brokers.surveys import AlarmFollower, Peek
 from cyme.errors import CymeError
-from cyme.models.open_tasks import EVERY_MESSAGE, Needed, CancelOutcome, Holdings, OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, CancelOutcome, Holdings, Needed, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile

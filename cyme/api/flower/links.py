@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -61,8 +62,11 @@ class FlowerTableResource:
         rows: dict[str, dict[str, Any]] = {}
         for node, worker in self._collector.workers().items():
             rows[node] = {"hostname": node, "status": worker.is_online, "active": worker.active}
+        totals: defaultdict[str, defaultdict[str, int]] = defaultdict(lambda: defaultdict(int))
         for (node, _), counted in self._counters.rows.items():
-            row = rows.get(node, {})
+            total = totals[node]
             for kind, count in counted.events.items():
-                row[f"task-{kind}"] = row.get(f"task-{kind}", 0) + count
+                total[kind] += count
+        for node, row in rows.items():
+            row |= {f"task-{kind}": count for kind, count in totals[node].items()}
         return {"data": list(rows.values())}

@@ -18,12 +18,12 @@ from cyme.api.streaming.long_replies import LongReplies
 from cyme.errors import NotFound
 from cyme.features.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, SELECTED_MAX
 from cyme.features.workflows.children import Children
+from cyme.features.workflows.use_cases import RELATIVES_MAX
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
 from cyme.monitoring.listing.hints import Hint
 from cyme.monitoring.listing.merging import PAGE_MAX
-from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.service.service import Service
 from cyme.values import replace
@@ -132,7 +132,7 @@ class FlowerTasksResource:
             yield from (tasks[uuid] for uuid in some if uuid in tasks)
 
     def _listed(self, tasks: Iterable[TaskSighting]) -> Iterator[dict[str, FlowerTask]]:
-        children = Children(self._service.workflows.below)
+        children = Children(self._service.workflows.below, SELECTED_MAX)
         tracebacks_left = LIMIT_MAX
         listed: set[str] = set()  # several histories may have a task, each on another page
         for portion in _portions(tasks):
@@ -151,13 +151,13 @@ class FlowerTasksResource:
             seen = self._service.task_reports.find(task)
         except NotFound:
             raise refusal(404, f"Unknown task '{task}'") from None
-        children = self._service.workflows.relatives(seen).children
-        return _shown(seen, sorted(each.uuid for each in children))
+        children = Children(self._service.workflows.below, RELATIVES_MAX)
+        children.learn([seen])
+        return _shown(seen, children.of(seen.uuid))
 
     @operation("List the names of the tasks that were seen", "GET /api/task/types", takes=None)
     def list_types(self, req: ApiRequest) -> Mapping[str, Sequence[str]]:
-        recorded = self._service.task_charts.names(ChartFilter(hours=max(STEPS_MIN)))
-        names = {each.name for each in recorded} | {name for _, name in self._counters.rows}
+        names = self._service.task_charts.known_names() | {name for _, name in self._counters.rows}
         return {"task-types": sorted(filter(None, names))}
 
 

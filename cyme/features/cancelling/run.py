@@ -193,7 +193,9 @@ class CancelRun(UseCases):
 
     # --- finding ---------------------------------------------------------------------------------
 
-    def _search(self, passes: ExitStack, timeout_s: float, *, is_list: bool = False) -> CancelSearch:
+    def _search(
+        self, passes: ExitStack, timeout_s: float, *, is_list: bool = False
+    ) -> CancelSearch:
         with late_branches() as late:
             search = self._new_search()
         if late and self._request.lasting_id is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from itertools import chain
 from typing import Final
 
@@ -84,9 +85,10 @@ class TaskLimits(UseCases):
         asked = {"taskinfoitems": list(LIMITS)}
         answers = self._answers(app, "registered", asked, timeout_s, ASKED_MAX)
         lists = [answer for answer in answers if isinstance(answer, list)]
+        read = cache(limits_in)  # most workers report the same lines
         for lines in lists:
             for line in lines:
-                name, limits = limits_in(str(line))
+                name, limits = read(str(line))
                 limits_by_task.setdefault(name, []).append(limits)
         return tuple(
             _task_type(name, limits, len(lists)) for name, limits in sorted(limits_by_task.items())

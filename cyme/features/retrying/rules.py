@@ -13,7 +13,6 @@ Laws:
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Container, Mapping, Sequence, Set
 from enum import StrEnum
 from typing import Any, Final
@@ -253,7 +252,7 @@ def call_to_send(
 
 
 def _check_known(parameter: str, values: Mapping[str, Any]) -> None:
-    if unknown := [name for name, value in values.items() if MASK in json.dumps(value)]:
+    if unknown := [name for name, value in values.items() if MASK in str(value)]:
         why = f"must have the value of {listed(unknown)}, which is masked or recorded only in part"
         raise InvalidRequest.of(parameter, why)
 

@@ -43,6 +43,11 @@ from cyme.values import replace
 BUSY_PERIOD_S: Final = timer_s(2.0)
 IDLE_PERIOD_S: Final = timer_s(4.0)
 
+#: Each look asks every worker. So for an app without a policy, the pause grows with the workers
+#: beyond this number, up to so many seconds.
+ADVISED_WORKERS: Final = 50
+ADVICE_PERIOD_S_MAX: Final = timer_s(15.0)
+
 #: An app without a policy is measured for this long after the last question about it, in seconds.
 ASKED_S: Final = 900.0
 
@@ -169,7 +174,11 @@ class Scaler(UseCases):
         with state.looking:
             self.scale(app)
         is_idle = all(each.demand.is_idle for each in state.memory.values())
-        return IDLE_PERIOD_S if is_idle else BUSY_PERIOD_S
+        period_s = IDLE_PERIOD_S if is_idle else BUSY_PERIOD_S
+        if self._has_work(app) or state.status is None:
+            return period_s
+        workers = sum(each.workers for each in state.status.groups)
+        return min(period_s * max(1.0, workers / ADVISED_WORKERS), ADVICE_PERIOD_S_MAX)
 
     def _stand_by(self, app: str) -> None:
         state = self._state(app)

@@ -51,6 +51,16 @@ class TaskCharts(UseCases):
     def task_names_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
         return self._telemetry.queries.names(wanted, timeout_s=timeout_s)
 
+    def known_names(self) -> set[str]:
+        """Return the names of the tasks that have run, as far as the histories keep figures."""
+        call = self.known_names_here
+        parts = self._peers.ask_all(self._members.ids(), call, timeout_s=TASK_QUERY_TIMEOUT_S)
+        return set[str]().union(*parts.values())
+
+    @remote(writes=False, since=(0, 8))
+    def known_names_here(self, *, timeout_s: float) -> tuple[str, ...]:
+        return tuple(self._telemetry.queries.known_names(timeout_s=timeout_s))
+
     def period(
         self, minutes: Minutes, app: str | None = None
     ) -> tuple[PeriodFigures, list[BranchId]]:

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import WorkflowTask
 
 
 class Children:
-    """Reads each workflow once, however many parts of the list have its tasks."""
+    """Reads each workflow once, however many parts of the list have its tasks.
 
-    def __init__(self, below: Callable[[Sequence[str], int], list[WorkflowTask]]) -> None:
+    It reads about ``limit`` tasks in all.
+    """
+
+    def __init__(
+        self, below: Callable[[Sequence[str], int], list[WorkflowTask]], limit: int
+    ) -> None:
         self._below = below
-        self._left = SELECTED_MAX
+        self._left = limit
         self._read: set[str] = set()  # the roots of the workflows
         self._by_parent: dict[str, set[str]] = {}
 

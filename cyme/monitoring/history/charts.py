@@ -49,9 +49,10 @@ _FIGURES: Final = """
     sum(wait_ms) / 1e3 AS wait_s, max(wait_ms_max) / 1e3 AS wait_s_max
 """
 
+#: The table is in the order of its minutes, so a row for each minute needs no sorting.
 _TASKS: Final = f"""
 SELECT (minute - minute % :step) * 60 AS at, {_FIGURES}
-FROM minutes WHERE {_WITHIN} AND {{where}} GROUP BY 1
+FROM minutes WHERE {_WITHIN} AND {{where}} GROUP BY minute
 """
 
 _NAMES: Final = f"""

@@ -172,6 +172,20 @@ def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
 # --- reading -------------------------------------------------------------------------------------
 
 
+def names(path: Path, timeout_s: float) -> list[str]:
+    """Return the names of the tasks that have run. Raises ``sqlite3.Error`` like a search."""
+    # Each step jumps to the next name in the key, so the rows of a name are not read.
+    query = """
+        WITH RECURSIVE known (name) AS (
+            SELECT min(name) FROM totals UNION ALL
+            SELECT (SELECT min(name) FROM totals WHERE name > known.name) FROM known
+            WHERE name IS NOT NULL
+        ) SELECT json_group_array(name) FROM known WHERE name IS NOT NULL
+    """
+    with reading(path, timeout_s) as db:
+        return msgspec.json.decode(db.execute(query).fetchone()[0], type=list[str])
+
+
 def totals_by_name(
     path: Path, wanted: Selection, limit: int, timeout_s: float
 ) -> list[tuple[str, str, Totals]]:

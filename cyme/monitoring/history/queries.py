@@ -192,6 +192,10 @@ class HistoryQueries:
         parts, _ = self._read(charts.names, wanted, self._history.clock.wall(), timeout_s=timeout_s)
         return by_name(chain(*parts))
 
+    def known_names(self, *, timeout_s: float) -> list[str]:
+        """Return the names of the tasks that have run. Raises ``Unavailable`` like ``tied``."""
+        return list(chain(*self._read_whole(performance.names, timeout_s=timeout_s)))
+
     def period(
         self, minutes: Minutes, apps: tuple[str, ...] | None = None, *, timeout_s: float
     ) -> PeriodFigures:

@@ -59,6 +59,9 @@ from cyme.values import replace
 NEWEST_ROWS: Final = 2_000
 NEWEST_READ: Final = 400
 
+#: A count by a text reads each match, so it stops at this many.
+TEXTS_COUNTED_MAX: Final = 20_000
+
 #: Rows that the index of words lacks are read in portions of this many.
 SCANNED_AT_ONCE: Final = 20_000
 
@@ -85,7 +88,7 @@ _HAS_EITHER_NAME: Final = (
     f"position IN ({_WITH_SHADOWS} UNION SELECT position {_FROM_LABELS} WHERE name IN {_NAMES})"
 )
 
-#: The fraction of a search's time that the reading of texts may take.
+#: The fraction of a search's time that the reading of texts, or the counting, may take.
 _TEXTS_PART: Final = 0.7
 
 
@@ -141,7 +144,11 @@ def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float
 def counts(
     path: Path, filters: Sequence[TaskFilter], left_out: Sequence[str], timeout_s: float
 ) -> list[TaskCount]:
-    """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``."""
+    """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``.
+
+    A count that runs out of time is not exact, and leaves time for the others.
+    """
+    deadline = time.monotonic() + timeout_s * _TEXTS_PART
     with reading(path, timeout_s) as db:
         db.create_function("packed_id", 1, packed_id)
         db.execute("BEGIN")  # all counts see the same rows
@@ -150,7 +157,21 @@ def counts(
             " WHERE uuid IN (SELECT packed_id(value) FROM json_each(?))",
             (json.dumps(left_out),),
         )
-        return [_Search(db, each, COUNTED_MAX).count() for each in filters]
+        found = []
+        for number, wanted in enumerate(filters, start=1):
+            now = time.monotonic()
+            limit_time(db, deadline if number == len(filters) else (now + deadline) / 2)
+            found.append(_count(db, wanted))
+        return found
+
+
+def _count(db: sqlite3.Connection, wanted: TaskFilter) -> TaskCount:
+    try:
+        return _Search(db, wanted, TEXTS_COUNTED_MAX if wanted.text else COUNTED_MAX).count()
+    except sqlite3.OperationalError as exc:
+        if exc.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
+            raise
+        return TaskCount(0, is_exact=False)
 
 
 def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
@@ -331,15 +352,15 @@ class _Search:
             is_exact = is_whole and len(positions) < self._limit
             return TaskCount(len(set(positions) - left_out), is_exact)
         fits, _ = self.conditions()
-        matches = self._counted(f"{fits} AND position NOT IN left_out")
+        matches = self._counted(f"{fits} AND position NOT IN left_out", self._limit)
         return TaskCount(matches, is_exact=matches < self._limit)
 
-    def _counted(self, fits: str) -> int:
+    def _counted(self, fits: str, limit: int) -> int:
         # The index of labels reaches the tasks of a rare state without reading the others.
         is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
         source = _FROM_LABELS if is_by_labels else f"FROM tasks {_labels_for(self._chosen)}"
         where = f"{fits} AND position >= :first AND position < :until"
-        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        values = {**self._values, "first": self._from, "until": self._until, "limit": limit}
         query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
         return int(self._db.execute(query, values).fetchone()[0])
 
@@ -347,8 +368,8 @@ class _Search:
         """Return whether the labels select fewer tasks than the index of words does."""
         if not (self._is_rare and self._wanted.in_arguments and words.has_fts5() and self._query):
             return False
-        left = self._counted(self._has_labels)
-        if left >= self._limit:
+        left = self._counted(self._has_labels, COUNTED_MAX)
+        if left >= COUNTED_MAX:
             return False
         for table in (part.table for part in words.parts(self._db)):
             query = f"SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {table} MATCH ? LIMIT ?)"

@@ -59,7 +59,9 @@ class KnownTasks:
         others = (task for task in in_memory.values() if task.uuid not in joined)
         latest = map(self._sighting, nlargest(limit, filter(matches, others), _position))
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
-        unwritten = sorted([*latest, *filter(matches, joined.values())], key=_position, reverse=True)
+        unwritten = sorted(
+            [*latest, *filter(matches, joined.values())], key=_position, reverse=True
+        )
         tasks = merge(unwritten, written.tasks, key=_position, reverse=True)
         return Matches(list(islice(tasks, limit)), written.is_late)
 
