@@ -29,11 +29,14 @@ class Needed(Struct, frozen=True, kw_only=True):
 
     Attributes:
         names: The names or shadow names of their tasks; None for all.
-        has_id: Whether the task of an id is needed under any name.
+        word: A text in lower case that their ids, names, queues or arguments have. A message whose
+            headers may lack a part of its arguments is needed too, and so is a retry.
+        has_id: Whether the task of an id is needed in any case.
         first: If it is set, only so many of the oldest messages are needed. The rest stays unread.
     """
 
     names: Set[str] | None = None
+    word: str = ""
     has_id: Callable[[str], bool] = lambda _uuid: False
     first: int | None = None
 

@@ -136,18 +136,23 @@ class Peers:
         /,
         *,
         timeout_s: float,
+        own: Callable[..., T] | None = None,
         **arguments: object,
     ) -> Results[BranchId, T]:
         """Ask several branches concurrently.
 
         ``late_branches`` learns of the present ones that do not answer.
+
+        Args:
+            own: Replaces the call on this branch, whose result need not fit into a message.
         """
+
+        def ask(branch: BranchId) -> T:
+            chosen = own if own and branch == self.here else call
+            return self.ask(branch, chosen, timeout_s=timeout_s, **arguments)
+
         asked = list(branches)
-        answers = for_all(
-            asked,
-            lambda branch: self.ask(branch, call, timeout_s=timeout_s, **arguments),
-            timeout_s=timeout_s,
-        )
+        answers = for_all(asked, ask, timeout_s=timeout_s)
         late = set(asked) - answers.keys() - answers.errors.keys()
         late |= answers.failed_with(Unavailable) | answers.failed_with(DeadlineExceeded)
         note_late(each for each in late if each == self.here or not self.is_absent(each))

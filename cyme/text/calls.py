@@ -15,8 +15,11 @@ from cyme.text.urls import MASK
 from cyme.text.values import CUT
 
 #: What senders write in place of a secret, with ``argsrepr`` and ``kwargsrepr``.
-_PLACEHOLDERS = (b"***", "\N{BULLET}".encode() * 3, b"redacted")
-_IN_BRACKETS = re.compile(rb"[<\[](hidden|secret|filtered)[>\]]")
+_PLACEHOLDER = re.compile(
+    # Python scans a text quickly only if each choice begins with a plain character of one case.
+    "\\*\\*\\*|\u2022\u2022\u2022|redacted"
+    r"|<(hidden|secret|filtered)[>\]]|\[(hidden|secret|filtered)[>\]]".encode()
+)
 
 
 def positional_in(text: str | None) -> list[Any] | None:
@@ -64,8 +67,7 @@ def _has_backslash(text: str) -> bool:
 
 def _is_incomplete(value: str) -> bool:
     lower = value.encode(errors="replace").lower()  # far quicker than that of a text beyond ASCII
-    has_placeholder = any(each in lower for each in _PLACEHOLDERS) or _IN_BRACKETS.search(lower)
-    return value.endswith(CUT) or bool(has_placeholder)
+    return value.endswith(CUT) or _PLACEHOLDER.search(lower) is not None
 
 
 def _as_json(value: object) -> Any:

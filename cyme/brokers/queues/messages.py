@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from cyme.brokers.queues.readers import sent_at
-from cyme.models.open_tasks import OpenTask
+from cyme.models.open_tasks import Needed, OpenTask
 from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
 from cyme.text.values import CUT, cut
 
@@ -18,6 +18,51 @@ PAGE: Final = 100
 
 #: Decoding the arguments of a larger body would block the event loop.
 BODY_BYTES_MAX: Final = 1024 * 1024
+
+
+#: Masks lengthen a text, so longer arguments may be cut before a search reads them.
+_WHOLE_CHARS_MAX: Final = VALUE_CHARS_MAX // 2
+
+
+class _Headers(msgspec.Struct, gc=False):
+    id: str
+    task: str
+    shadow: str | None = None
+    retries: int = 0
+    argsrepr: str | None = None
+    kwargsrepr: str | None = None
+
+
+class _Envelope(msgspec.Struct, gc=False):
+    """The part of a message that decides whether it is needed. msgspec skips the rest quickly."""
+
+    headers: _Headers
+
+
+_decode_envelope = msgspec.json.Decoder(_Envelope).decode
+
+
+def is_needed(message: bytes, queue: str, needed: Needed) -> bool:
+    """Return whether a message, as kombu writes it to Redis, may be one of the needed ones."""
+    names = needed.names
+    if names is None and not needed.word:
+        return True
+    try:
+        headers = _decode_envelope(message).headers
+    except (ValueError, RecursionError):  # Celery's first protocol has the task in the body
+        return True
+    has_name = names is None or headers.task in names or headers.shadow in names
+    return (has_name and _may_have(needed.word, headers, queue)) or needed.has_id(headers.id)
+
+
+def _may_have(word: str, headers: _Headers, queue: str) -> bool:
+    if headers.retries or not (headers.argsrepr and headers.kwargsrepr):
+        return True
+    text = f"{headers.id} {headers.task} {headers.shadow} {queue} "
+    arguments = f"{headers.argsrepr} {headers.kwargsrepr}"
+    if CUT in arguments or len(arguments) > _WHOLE_CHARS_MAX:
+        return True
+    return word in (text + arguments).lower()
 
 
 def task_in(

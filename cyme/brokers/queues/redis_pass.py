@@ -8,33 +8,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Any, Final
 
-import msgspec
 import redis
 from kombu import Connection
 
 from cyme.brokers.connection.redis_layouts import learn, lists_of
 from cyme.brokers.connection.redis_lists import OF_LIMITS, elements
-from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
+from cyme.brokers.queues.messages import PAGE, is_needed, json_or_none, task_in
 from cyme.models.open_tasks import Needed, OpenTask
 
 #: A page of a list has about this many bytes, and at most this many messages.
 PAGE_BYTES: Final = 512 * 1024
 PAGE_MAX: Final = 1_000
-
-
-class _Names(msgspec.Struct, gc=False):
-    id: str
-    task: str
-    shadow: str | None = None
-
-
-class _Named(msgspec.Struct, gc=False):
-    """The part of a message that decides whether it is needed. msgspec skips the rest quickly."""
-
-    headers: _Names
-
-
-_decode_named = msgspec.json.Decoder(_Named).decode
 
 
 class RedisReader:
@@ -122,17 +106,8 @@ class RedisReader:
             self.unread[queue] = self.unread.get(queue, 0) + count
 
     def _tasks_in(self, messages: Iterable[bytes], queue: str) -> list[OpenTask | None]:
-        return [_enveloped(json_or_none(it), queue) for it in filter(self._is_needed, messages)]
-
-    def _is_needed(self, message: bytes) -> bool:
-        names = self._needed.names
-        if names is None:
-            return True
-        try:
-            named = _decode_named(message).headers
-        except (ValueError, RecursionError):  # Celery's first protocol has the name in the body
-            return True
-        return named.task in names or named.shadow in names or self._needed.has_id(named.id)
+        needed = (each for each in messages if is_needed(each, queue, self._needed))
+        return [_enveloped(json_or_none(each), queue) for each in needed]
 
     def _taken(self) -> Iterator[OpenTask | None]:
         key = f"{self._prefix}{self._channel.unacked_key}"

@@ -237,7 +237,7 @@ class CancelRun(UseCases):
             cancelled=self._cancelled,
             heard_of=heard_of,
             locate=self._telemetry.locate,
-            shown_arguments=self._telemetry.values.shown_arguments,
+            values=self._telemetry.values,
         )
 
     def _failed_and_returning(self) -> list[TaskSighting]:

@@ -10,6 +10,7 @@ later tasks. The search therefore collects ids, from three sources:
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from functools import lru_cache
@@ -23,12 +24,12 @@ from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
-from cyme.models.open_tasks import Holdings, Needed, OpenTask
+from cyme.models.open_tasks import EVERY_MESSAGE, Holdings, Needed, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.tasks.showing import ShownValues
 from cyme.monitoring.values.matching import has_gap
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.arguments import Unmasked
 from cyme.values import replace
 from cyme.worker_protocol.cancelled_ids import is_reusable
 
@@ -36,6 +37,9 @@ _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
 #: A search remembers the apps for this many pairs of a queue and a name.
 _KINDS_KEPT = 4096
+
+#: However a text matches, the task has each of these parts. A sigma has two forms in lower case.
+_WORD = re.compile(r"[^\W\N{GREEK SMALL LETTER SIGMA}\N{GREEK SMALL LETTER FINAL SIGMA}]+")
 
 
 class CancelRequest(Struct, frozen=True, kw_only=True):
@@ -86,7 +90,7 @@ class CancelSearch:
         by_events: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
-        shown_arguments: Returns the arguments of a message as its apps let a search see them.
+        values: Gives the arguments of a message as its apps let a search see them.
 
     Attributes:
         matches: The tasks that were seen in a queue or at a worker.
@@ -105,7 +109,7 @@ class CancelSearch:
         cancelled: CancelledTasks,
         heard_of: Callable[[str], TaskSighting | None],
         locate: Callable[[str], WorkerLocation],
-        shown_arguments: Callable[[Collection[str], Unmasked | None], tuple[str, str]],
+        values: ShownValues,
     ) -> None:
         self.request = request
         self.plan = plan
@@ -113,7 +117,7 @@ class CancelSearch:
         self.cancelled = cancelled
         self.heard_of = heard_of
         self.locate = locate
-        self.shown_arguments = shown_arguments
+        self.values = values
         task_filter = self.request.wanted
         self._is_timed = task_filter.since is not None or task_filter.until is not None
         self._fits = matcher(replace(timeless(task_filter), apps=None, group=None), self.locate)
@@ -138,9 +142,15 @@ class CancelSearch:
     @property
     def needed(self) -> Needed:
         """The messages that can change the result."""
-        names = self.request.wanted.names
+        wanted = self.request.wanted
+        if self.request.uuid is not None:
+            return EVERY_MESSAGE
+        # Hidden arguments must not decide, because the count of unsearched tasks would reveal them.
+        is_shown = all(map(self.values.shows_arguments, self.plan.tasks))
+        words = _WORD.findall((wanted.text or "").lower()) if is_shown else []
         return Needed(
-            names=None if names is None or self.request.uuid else frozenset(names),
+            names=None if wanted.names is None else frozenset(wanted.names),
+            word=max(words, key=len, default=""),
             has_id=lambda uuid: uuid in self.by_events or self.cancelled.has_entry(uuid),
         )
 
@@ -176,7 +186,7 @@ class CancelSearch:
         heard = self.by_events.get(task.uuid) or self.heard_of(task.uuid)
         if heard is not None and (heard.args or heard.kwargs):
             return taken(replace(heard, name=task.name))
-        args, kwargs = self.shown_arguments(self._apps_of(task, match.node), task.unmasked)
+        args, kwargs = self.values.shown_arguments(self._apps_of(task, match.node), task.unmasked)
         return taken(TaskSighting(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
 
     def scope_of(self, uuid: str) -> Collection[str]:
@@ -280,7 +290,7 @@ class CancelSearch:
         base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
         if self.request.wanted.in_arguments and not _is_whole(base.args, base.kwargs):
-            args, kwargs = self.shown_arguments(self._apps_of(task, node), task.unmasked)
+            args, kwargs = self.values.shown_arguments(self._apps_of(task, node), task.unmasked)
             if _is_whole(args, kwargs) or not (base.args or base.kwargs):
                 base = replace(base, args=args, kwargs=kwargs)
         shadow = task.shadow or base.shadow

@@ -147,8 +147,9 @@ class WaitingTasks:
             if not queue_of:
                 continue
             left_s = deadline - self.clock.monotonic()
+            needed = replace(search.needed, word="")  # it may be in the name of the queue
             browsing = self.browser.browse(
-                broker, queue_of, may_take=self._may_take, timeout_s=left_s, needed=search.needed
+                broker, queue_of, may_take=self._may_take, timeout_s=left_s, needed=needed
             )
             waiting = passes.enter_context(browsing)
             # A filter names the queue that a task was sent to, and not its line.

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from itertools import chain
-
 from cyme.controller.use_cases import Context, UseCases
 from cyme.features.tasks.use_cases import FIND_S, SELECTED_MAX, TASK_QUERY_TIMEOUT_S, TaskReports
 from cyme.monitoring.listing.filters import CURED, LIMIT_MAX, TaskFilter
-from cyme.monitoring.listing.merging import FoundTasks, found_tasks, latest_by_id, tasks_in
+from cyme.monitoring.listing.merging import FoundTasks, found_tasks, latest_by_id
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
@@ -33,7 +31,7 @@ class TaskSorting(UseCases):
             wanted=wanted,
             order=order,
         )
-        tasks = latest_by_id(chain.from_iterable(map(tasks_in, parts.values())))
+        tasks = latest_by_id(task for part in parts.values() for task in part.tasks)
         first = order.first(wanted.limit, tasks.values())
         current = self._task_reports.up_to_date(first, wanted, TASK_QUERY_TIMEOUT_S)
         return order.first(wanted.limit, current)

@@ -35,12 +35,13 @@ from cyme.monitoring.listing.filters import (
 from cyme.monitoring.listing.merging import (
     PAGE_MAX,
     FoundTasks,
+    OwnTasks,
     TaskList,
     completed,
+    count_in_reply,
     found_tasks,
     latest_by_id,
     task_list,
-    tasks_in,
 )
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.worker_releases import certain_release_at
@@ -104,10 +105,11 @@ class TaskReports(UseCases):
             tasks = tuple(matches[: wanted.limit])
             cursor = position_of(tasks[-1].at, tasks[-1].uuid) if matches[wanted.limit :] else None
             return TaskList(tasks=tasks, cursor=cursor)
-        parts = self._peers.ask_all(
+        parts: Mapping[BranchId, FoundTasks | OwnTasks] = self._peers.ask_all(
             self._members.ids(),
             self.find_tasks_here,
             timeout_s=timeout_s,
+            own=self._own_tasks,
             wanted=wanted,
             limit=wanted.limit,
         )
@@ -185,12 +187,12 @@ class TaskReports(UseCases):
             return 0
         unsure = replace(wanted, states=states)
         parts = self._ask_all(self.find_tasks_here, wanted=unsure, limit=RECHECKED_MAX)
-        rows = [task for part in parts for task in tasks_in(part)]
+        rows = [task for part in parts for task in part.tasks]
         if not rows:
             return 0
         times = {task.uuid: task.at for task in sorted(rows, key=_age)}
         parts = self._ask_all(self.later_tasks_here, times=times)
-        later = [task for part in parts for task in tasks_in(part)]
+        later = [task for part in parts for task in part.tasks]
         latest = latest_by_id([*rows, *later])
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
         matches = matcher(recheck, self._telemetry.locate)
@@ -275,7 +277,6 @@ class TaskReports(UseCases):
         left = min(wanted.limit, SELECTED_MAX)
         slow: set[BranchId] = set()
         at_a_time = FOUND_AT_A_TIME
-        at_a_time_max = PAGE_MAX
         while left > 0:
             some = replace(wanted, limit=min(left, at_a_time))
             with late_branches(is_private=True) as late:
@@ -290,9 +291,7 @@ class TaskReports(UseCases):
             left -= len(page.tasks)
             wanted = replace(wanted, cursor=page.cursor)
             # Each page is a search of its own, so pages grow as long as they fit into an answer.
-            if len(page.tasks) < at_a_time:
-                at_a_time_max = max(FOUND_AT_A_TIME, len(page.tasks))
-            at_a_time = min(4 * at_a_time, at_a_time_max)
+            at_a_time = min(4 * at_a_time, max(FOUND_AT_A_TIME, count_in_reply(page.tasks)))
 
     def _with_values(self, tasks: Iterator[TaskSighting]) -> Iterator[TaskSighting]:
         """Add to brief tasks what they lack."""
@@ -341,10 +340,13 @@ class TaskReports(UseCases):
 
         Finished tasks are known for as long as the history keeps them.
         """
+        own = self._own_tasks(wanted, limit, timeout_s=timeout_s)
+        return replace(found_tasks(own.tasks, is_whole=own.is_whole), is_late=own.is_late)
+
+    def _own_tasks(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> OwnTasks:
         limit = min(max(0, limit), PAGE_MAX)
-        matches = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
-        found = found_tasks(matches.tasks, is_whole=len(matches.tasks) < limit)
-        return replace(found, is_late=matches.is_late)
+        found = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
+        return OwnTasks(tasks=found.tasks, is_whole=len(found.tasks) < limit, is_late=found.is_late)
 
     def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
         """Return what the branches know of a task.

@@ -31,6 +31,9 @@ from cyme.values import replace
 PAGE_MAX: Final = 2_000
 BYTES_MAX: Final = 600_000
 
+#: The size of tasks is estimated from this many.
+_SAMPLE: Final = 20
+
 #: The fields that only the first events of a task contain: those of all its tries, and of one.
 _OF_CALL: Final = fields_of(Scope.CALL)
 _REPORTED_FIRST: Final = (*fields_of(Scope.CALL, Scope.BEGINNING), "instance")
@@ -61,6 +64,21 @@ class FoundTasks(Struct, frozen=True, kw_only=True):
     packed: bytes
     is_whole: bool
     is_late: bool = False
+
+    @property
+    def tasks(self) -> Sequence[TaskSighting]:
+        try:
+            return _decode(self.packed)
+        except msgspec.DecodeError:
+            return ()  # the other branch has a later version with another format
+
+
+class OwnTasks(Struct, frozen=True, kw_only=True):
+    """The same before it is packed."""
+
+    tasks: Sequence[TaskSighting]
+    is_whole: bool
+    is_late: bool
 
 
 class TaskList(Struct, frozen=True, kw_only=True):
@@ -127,11 +145,10 @@ def latest_by_id(tasks: Iterable[TaskSighting]) -> dict[str, TaskSighting]:
     return latest
 
 
-def tasks_in(part: FoundTasks) -> tuple[TaskSighting, ...]:
-    try:
-        return _decode(part.packed)
-    except msgspec.DecodeError:
-        return ()  # the other branch has a later version with another format
+def count_in_reply(tasks: Sequence[TaskSighting]) -> int:
+    """Return how many tasks fit into a reply, if they are as large as the last of some."""
+    sample = tasks[-_SAMPLE:]
+    return min(PAGE_MAX, BYTES_MAX * len(sample) // len(_encode(sample)))
 
 
 def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
@@ -144,9 +161,9 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
     return FoundTasks(packed=packed, is_whole=is_whole)
 
 
-def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
+def task_list(parts: Iterable[FoundTasks | OwnTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
-    lists = [(tasks_in(part), part.is_whole) for part in parts]
+    lists = [(part.tasks, part.is_whole) for part in parts]
     ends = (_position(tasks[-1]) for tasks, is_whole in lists if tasks and not is_whole)
     whole_to = max(ends, default=0)
     # Each task has the place of its newest record, even if an earlier one is shown.
