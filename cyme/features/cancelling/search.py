@@ -146,7 +146,8 @@ class CancelSearch:
         if self.request.uuid is not None:
             return EVERY_MESSAGE
         # Hidden arguments must not decide, because the count of unsearched tasks would reveal them.
-        is_shown = all(map(self.values.shows_arguments, self.plan.tasks))
+        are_known = self.plan.queues.keys() >= set(wanted.queues or ())
+        is_shown = are_known and all(map(self.values.shows_arguments, self.plan.tasks))
         words = _WORD.findall((wanted.text or "").lower()) if is_shown else []
         return Needed(
             names=None if wanted.names is None else frozenset(wanted.names),
