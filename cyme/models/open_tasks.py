@@ -40,6 +40,9 @@ class Needed(Struct, frozen=True, kw_only=True):
     has_id: Callable[[str], bool] = lambda _uuid: False
     first: int | None = None
 
+    def has_name(self, name: str, shadow: str | None) -> bool:
+        return self.names is None or name in self.names or shadow in self.names
+
 
 EVERY_MESSAGE = Needed()
 

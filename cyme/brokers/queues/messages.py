@@ -44,19 +44,18 @@ _decode_envelope = msgspec.json.Decoder(_Envelope).decode
 
 def is_needed(message: bytes, queue: str, needed: Needed) -> bool:
     """Return whether a message, as kombu writes it to Redis, may be one of the needed ones."""
-    names = needed.names
-    if names is None and not needed.word:
+    if needed.names is None and not needed.word:
         return True
     try:
         headers = _decode_envelope(message).headers
     except (ValueError, RecursionError):  # Celery's first protocol has the task in the body
         return True
-    has_name = names is None or headers.task in names or headers.shadow in names
+    has_name = needed.has_name(headers.task, headers.shadow)
     return (has_name and _may_have(needed.word, headers, queue)) or needed.has_id(headers.id)
 
 
 def _may_have(word: str, headers: _Headers, queue: str) -> bool:
-    if headers.retries or not (headers.argsrepr and headers.kwargsrepr):
+    if not word or headers.retries or not (headers.argsrepr and headers.kwargsrepr):
         return True
     text = f"{headers.id} {headers.task} {headers.shadow} {queue} "
     arguments = f"{headers.argsrepr} {headers.kwargsrepr}"

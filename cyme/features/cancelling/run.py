@@ -40,6 +40,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.tasks.reach import LISTED_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
+from cyme.features.workers.unmanaged_workers import SMALL_FLEET_MAX
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.cooperation import giving_way
 from cyme.greenlets.gather import for_all
@@ -272,13 +273,15 @@ class CancelRun(UseCases):
             if self._statuses.of(instance).status.state not in ASKABLE:
                 continue
             is_wanted = apps is None or instance.app in apps
-            if is_wanted or self._includes_any(self._find.queues_consumed(instance)):
+            if is_wanted or self._waiting.includes_any(self._find.queues_consumed(instance)):
                 self._nodes[node] = self._find.broker_of(instance)
-        is_fresh = self._request.uuid is None
+        # A survey of a large fleet is costly, and a dry run can do with the latest one.
+        is_large = len(self._workers.recent(plan.broker)) > SMALL_FLEET_MAX
+        is_fresh = self._request.uuid is None and not (self._request.dry_run and is_large)
         for worker in self._workers.unsupervised_on(plan.broker, is_fresh=is_fresh):
             if worker.state is Presence.GONE:
                 continue
-            may_be_on_queues = not worker.answers or self._includes_any(worker.queues)
+            may_be_on_queues = not worker.answers or self._waiting.includes_any(worker.queues)
             if may_be_on_queues or worker.node in with_matches:
                 self._nodes[worker.node] = plan.broker
                 if worker.is_identified and worker.asked_at is None:
@@ -287,9 +290,6 @@ class CancelRun(UseCases):
                     self._plain.add(worker.node)
                 if not {"cancel", RULES_ADDITION}.issubset(worker.additions):
                     self._forgetful.add(worker.node)
-
-    def _includes_any(self, queues: Sequence[str]) -> bool:
-        return any(map(self._waiting.includes, queues))
 
     def _ask_workers(self, search: CancelSearch) -> None:
         self._holdings = self._ask(

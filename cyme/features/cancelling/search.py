@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from msgspec import Struct, field
@@ -124,6 +124,7 @@ class CancelSearch:
         self._is_in_time = matcher(
             TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
+        self._takes_any = task_filter == TaskFilter(apps=task_filter.apps, limit=task_filter.limit)
         self._apps_in = lru_cache(_KINDS_KEPT)(plan.apps_of)
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
@@ -139,7 +140,7 @@ class CancelSearch:
         """How many new ids fit beside those of cancelled tasks that still wait."""
         return max(0, cancelled_tasks.COUNT_MAX - len(self.still_waiting))
 
-    @property
+    @cached_property
     def needed(self) -> Needed:
         """The messages that can change the result."""
         wanted = self.request.wanted
@@ -243,10 +244,14 @@ class CancelSearch:
             return uuid in (task.uuid, *task.groups) and not self._is_of_other_app(task, node)
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
+        if apps is not None and self._apps_of(task, node).isdisjoint(apps):
+            return False
+        if self._takes_any:
+            return self._passes_confinement(task, node)
+        if not (self.needed.has_name(task.name, task.shadow) or task.uuid in self.by_events):
+            return False
         sighting = self._sighting(task, node, state)
         if group is not None and group not in (sighting.group, *task.groups):
-            return False
-        if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
         if not self._fits(sighting):
             self._note_no_match(sighting)

@@ -82,6 +82,9 @@ class WaitingTasks:
             return task_filter.queues is not None
         return task_filter.apps is None or not apps.isdisjoint(task_filter.apps)
 
+    def includes_any(self, queues: Sequence[str]) -> bool:
+        return any(map(self.includes, queues))
+
     # --- reading ---------------------------------------------------------------------------------
 
     def read(
