@@ -238,7 +238,6 @@ class CancelSearch:
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
         uuid = self.request.uuid
-        group = self.request.wanted.group
         apps = self.request.wanted.apps
         if uuid is not None:
             return uuid in (task.uuid, *task.groups) and not self._is_of_other_app(task, node)
@@ -246,17 +245,20 @@ class CancelSearch:
             return False  # another application on the same Redis has taken it
         if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
-        if self._takes_any:
-            return self._passes_confinement(task, node)
+        is_match = self._takes_any or self._matches_filter(task, node, state)
+        return is_match and self._passes_confinement(task, node)
+
+    def _matches_filter(self, task: OpenTask, node: str, state: str) -> bool:
         if not (self.needed.has_name(task.name, task.shadow) or task.uuid in self.by_events):
             return False
+        group = self.request.wanted.group
         sighting = self._sighting(task, node, state)
         if group is not None and group not in (sighting.group, *task.groups):
             return False
         if not self._fits(sighting):
             self._note_no_match(sighting)
             return False
-        return self._passes_time_range(sighting) and self._passes_confinement(task, node)
+        return self._passes_time_range(sighting)
 
     def _is_of_other_app(self, task: OpenTask, node: str) -> bool:
         wanted = self.request.wanted.apps
