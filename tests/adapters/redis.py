@@ -8,7 +8,9 @@ from hashlib import sha1
 from io import BytesIO
 from itertools import chain
 
-from cyme.brokers.connection.redis_lists import OLDEST_SCRIPT, READ_SCRIPT
+import msgpack
+
+from cyme.brokers.connection.redis_lists import OLDEST_SCRIPT, RANGE_SCRIPT, READ_SCRIPT
 from cyme.models.records import Broker, BrokerOptions
 
 REDIS = Broker("redis://127.0.0.1:1/0")
@@ -55,6 +57,7 @@ class Redis:
         self.forbidden = set()
         self.replies = {}
         self.scripts = {READ_SCRIPT: self._last_elements, OLDEST_SCRIPT: self._last_elements}
+        self.scripts[RANGE_SCRIPT] = self._packed_range
         self.sockets = []
         self.connections = 0
         self.writes = 0
@@ -72,6 +75,11 @@ class Redis:
         """Change a key and change it back, which only a ``WATCH`` notices."""
         for each in self.sockets:
             each.has_seen_change |= key in each.watched
+
+    def _packed_range(self, keys, arguments):
+        first, last = map(int, arguments)
+        packed = msgpack.packb(_typed(self.database, keys[0], list)[first : last + 1 or None])
+        return b"$%d\r\n%b\r\n" % (len(packed), packed)
 
     def _last_elements(self, keys, arguments):
         count, size_max = map(int, arguments)

@@ -153,6 +153,7 @@ class FakeBrowser:
         must_take: Whether it shows them only to a consumer, as RabbitMQ does.
         unreadable: The queues that it never reads, each with the reason.
         taken: How often messages were taken.
+        needed: What the latest pass was asked for.
         failure: Raised instead of a pass, unless it is None.
     """
 
@@ -161,6 +162,7 @@ class FakeBrowser:
         self.must_take = False
         self.unreadable: dict[str, str] = {}
         self.taken = 0
+        self.needed = EVERY_MESSAGE
         self.failure: CymeError | None = None
 
     @contextmanager
@@ -176,11 +178,21 @@ class FakeBrowser:
         if self.failure is not None:
             raise self.failure
         self.taken += self.must_take and may_take
-        tasks = [each for each in self.tasks if each.queue in queues]
+        self.needed = needed
+        tasks = [
+            each
+            for each in self.tasks
+            if each.queue in queues
+            if self.must_take or needed.has_name(each.name, each.shadow) or needed.has_id(each.uuid)
+        ]
         is_shown = may_take or not self.must_take
         unreadable = {name: why for name, why in self.unreadable.items() if name in queues}
         yield FakePass(
-            tasks, is_shown=is_shown, shows_taken=not self.must_take, unreadable=unreadable
+            tasks,
+            is_shown=is_shown,
+            shows_taken=not self.must_take,
+            unreadable=unreadable,
+            first=None if self.must_take else needed.first,
         )
 
     def peek(self, broker: Broker, queues: Sequence[str], count: int, *, timeout_s: float) -> Peek:
@@ -203,12 +215,14 @@ class FakePass:
         is_shown: bool,
         shows_taken: bool,
         unreadable: Mapping[str, str] | None = None,
+        first: int | None = None,
     ) -> None:
         self.unreadable: Mapping[str, str] = unreadable or {}
-        self.unread: Mapping[str, int] = Counter(
-            each.queue for each in tasks if not is_shown or each.queue in self.unreadable
+        shown = [each for each in tasks if is_shown and each.queue not in self.unreadable]
+        self._tasks = shown[:first]
+        self.unread: Mapping[str, int] = Counter(each.queue for each in tasks) - Counter(
+            each.queue for each in self._tasks
         )
-        self._tasks = [each for each in tasks if each.queue not in self.unread]
         self.shows_taken = shows_taken
 
     def __iter__(self) -> Iterator[OpenTask]:

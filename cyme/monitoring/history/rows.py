@@ -105,6 +105,7 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
     ids = _label_ids(db, list(set(map(_labels_of, whole))))
     write_texts(db, _texts_of(whole))
     columns = columns_of(whole)
+    columns["is_success"] = [1 if task.state == "SUCCESS" else None for task in whole]
     columns["labels"] = [ids[_labels_of(task)] for task in whole]
     positions = [position_of(task.at, task.uuid) for task in whole]
     columns["position"] = positions

@@ -158,15 +158,14 @@ IS_RETRIED: Final = "retries IS NOT NULL"
 #: A wide fleet has labels for each name on each worker. Few of them are those of other states.
 IS_NO_SUCCESS: Final = "state != 'SUCCESS'"
 
-#: The same by a task's own row, because Celery reports a run time only with a success.
-MAY_BE_NO_SUCCESS: Final = "(run_us IS NULL OR exception IS NOT NULL)"
+#: The same by a task's own row. An earlier Cyme sets the flag for no task.
+MAY_BE_NO_SUCCESS: Final = "is_success IS NULL"
 
 #: The label of the volume and its spans (``volume_file``), and later tables and indexes. They raise
 #: no version, because an earlier Cyme can ignore them.
 _ADDITIONS: Final = f"""
 CREATE INDEX IF NOT EXISTS tied_tasks ON tasks (position) WHERE {IS_TIED};
 CREATE INDEX IF NOT EXISTS retried_tasks ON tasks (position) WHERE {IS_RETRIED};
-CREATE INDEX IF NOT EXISTS unsuccessful_tasks ON tasks (position, labels) WHERE {MAY_BE_NO_SUCCESS};
 CREATE INDEX IF NOT EXISTS labels_by_state ON labels (state) WHERE {IS_NO_SUCCESS};
 CREATE INDEX IF NOT EXISTS tasks_by_traceback ON tasks (traceback) WHERE traceback IS NOT NULL;
 -- The few tasks that have a ``due_at``, in milliseconds before the moment of their position.
@@ -194,7 +193,7 @@ CREATE TABLE IF NOT EXISTS vocabulary (word TEXT PRIMARY KEY, last INTEGER) WITH
 
 #: The columns that a table gets if it lacks them, likewise.
 _ADDED_COLUMNS: Final = {
-    "tasks": TYPES | {"is_indexed": "INTEGER"},
+    "tasks": TYPES | {"is_indexed": "INTEGER", "is_success": "INTEGER"},
     "attempts": {
         "next_uuid": "TEXT",
         "seen_at": "REAL",
@@ -309,6 +308,8 @@ def _prepare(db: sqlite3.Connection) -> None:
     for column in (each.column for each in FIELDS.values() if each.filter is True):
         index = f"tasks_by_{column} ON tasks ({column}) WHERE {column} IS NOT NULL"
         db.execute(f"CREATE INDEX IF NOT EXISTS {index}")
+    index = f"unsuccessful_tasks ON tasks (position, labels) WHERE {MAY_BE_NO_SUCCESS}"
+    db.execute(f"CREATE INDEX IF NOT EXISTS {index}")
 
 
 # --- ids and workflows --------------------------------------------------------------------------

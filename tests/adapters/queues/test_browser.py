@@ -13,6 +13,7 @@ from cyme.brokers.queues.copies import KEYS_HEADER
 from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.models.open_tasks import Needed
 from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
 from tests.adapters.redis import REDIS, envelope
 from tests.adapters.relay import SQS
@@ -22,10 +23,10 @@ T = 600.0
 BROWSER = KombuBrowser("b1")
 
 
-def browse(broker=RABBITMQ, *, may_take=True, timeout_s=T):
+def browse(broker=RABBITMQ, *, may_take=True, timeout_s=T, **more):
     """Return the ids in the queue "orders", and the pass that has read them."""
     queues = ["orders", "missing"]
-    with BROWSER.browse(broker, queues, may_take=may_take, timeout_s=timeout_s) as tasks:
+    with BROWSER.browse(broker, queues, may_take=may_take, timeout_s=timeout_s, **more) as tasks:
         return [each.uuid for each in tasks], tasks
 
 
@@ -244,10 +245,53 @@ def test_a_queue_that_withholds_its_messages_does_not_look_empty(rabbitmq):
 # --- Redis --------------------------------------------------------------------------------------
 
 
-def test_the_tasks_of_a_list_are_read_page_by_page_and_the_oldest_comes_first(redis):
+@pytest.mark.parametrize(("forbidden", "command"), [((), "EVAL"), (["EVAL"], "LRANGE")])
+def test_a_list_is_read_page_by_page_and_the_oldest_comes_first(redis, forbidden, command):
     ids = [f"u{number}" for number in range(PAGE + 1)]
     redis.keys["orders"] = [envelope(each) for each in reversed(ids)]
-    assert (browse(REDIS)[0], len(redis.arguments_of("LRANGE"))) == (ids, 2)
+    redis.forbidden.update(forbidden)
+    assert browse(REDIS)[0] == ids
+    assert len([each for each in redis.arguments_of(command) if "orders" in each]) == 2
+
+
+def test_only_the_oldest_messages_of_all_lists_are_read_if_they_are_enough(redis, monkeypatch):
+    set_page(monkeypatch, 2)
+    redis.keys["missing"] = [envelope("a")]
+    redis.keys["orders"] = [envelope(each) for each in "gfedcb"]
+    ids, tasks = browse(REDIS, needed=Needed(first=4))
+    assert (ids, tasks.unread) == (list("abcd"), {"orders": 3})
+
+
+def test_a_message_is_needed_by_its_name_its_shadow_or_its_id(redis):
+    first_protocol = {"body": json.dumps({"id": "d", "task": "pay"}), "properties": {}}
+    redis.keys["orders"] = [
+        envelope("other"),
+        json.dumps(first_protocol),
+        envelope("c"),
+        envelope("b", shadow="pay"),
+        envelope("a", task="pay"),
+    ]
+    assert browse(REDIS, needed=Needed(names={"pay"}, has_id="c".__eq__))[0] == list("abcd")
+
+
+@pytest.mark.parametrize(
+    ("word", "headers", "is_needed"),
+    [
+        ("köln", {}, False),
+        ("köln", {"kwargsrepr": "{'at': 'KÖLN'}"}, True),
+        ("köln", {"argsrepr": "('Bonn...',)"}, True),
+        ("köln", {"argsrepr": repr("Bonn" * 1_000)}, True),
+        ("köln", {"kwargsrepr": None}, True),
+        ("köln", {"retries": 1}, True),
+        ("köln", {"shadow": "Köln"}, True),
+        ("mai", {}, True),
+        ("order", {}, True),
+        ("u17", {}, True),
+    ],
+)
+def test_a_message_that_may_have_a_word_is_needed(redis, word, headers, is_needed):
+    redis.keys["orders"] = [envelope("u17", **{"argsrepr": "()", "kwargsrepr": "{}", **headers})]
+    assert browse(REDIS, needed=Needed(word=word))[0] == ["u17"] * is_needed
 
 
 # --- foreign messages ---------------------------------------------------------------------------

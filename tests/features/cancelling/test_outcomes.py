@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.errors import BrokerUnavailable, Unavailable
+from cyme.features.cancelling import waiting
 from cyme.models.open_tasks import CancelOutcome
 from cyme.monitoring.listing.filters import TaskFilter
 from tests.controller.house import BROKER, OPERATOR
@@ -150,3 +151,24 @@ def test_a_search_names_a_broker_that_it_cannot_read(scene):
     scene.browser.failure = BrokerUnavailable("It is down.")
     (note,) = search(scene, apps=("shop",)).notes
     assert note.endswith("It is down.")
+
+
+def test_a_list_of_all_counts_the_messages_that_it_does_not_read(scene, monkeypatch):
+    monkeypatch.setattr(waiting, "READ_FOR_LIST", 2)
+    scene.browser.tasks = [task(each) for each in "abcde"]
+    found = search(scene, apps=("shop",), limit=1)
+    assert (found.tasks[0].uuid, found.count, found.notes) == ("a", 5, ())
+    assert scene.browser.needed.first == 2
+    assert search(scene, apps=("shop",), names=("mail",)).count == 0
+    scene.cancelled.add({"e": scene.clock.wall()})
+    assert search(scene, apps=("shop",)).count == 4
+
+
+def test_only_arguments_that_are_shown_decide_which_messages_are_read(scene):
+    def word(**more):
+        search(scene, apps=("shop",), text="Order=47", in_arguments=True, **more)
+        return scene.browser.needed.word
+
+    assert word() == ""
+    scene.admin.apps.put("shop", {"show_arguments": True})
+    assert (word(), word(queues=("foreign",))) == ("order", "")

@@ -7,6 +7,7 @@ import pytest
 from gevent.event import Event
 
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Unavailable
+from cyme.features.scaling import duty
 from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S
 from cyme.models.records import ReleaseState
 from cyme.models.scaling import WorkerLoad
@@ -197,3 +198,11 @@ def test_the_worker_of_another_program_is_not_retired(shop, scaler):
     scaler.scale("shop")
     assert {each.name: each.workers for each in status(scaler).groups} == {"orders": 2, "mail": 0}
     assert "scaling.down" not in shop.kinds()
+
+
+def test_many_workers_are_asked_less_often_for_advice(shop, scaler, monkeypatch):
+    monkeypatch.setattr(duty, "ADVISED_WORKERS", 0.5)
+    scaler.status("shop", timeout_s=1.0)
+    assert scaler.duty.step("shop") == 2 * IDLE_PERIOD_S
+    shop.operator.scaling.put("shop", {"max": 1})
+    assert scaler.duty.step("shop") == IDLE_PERIOD_S

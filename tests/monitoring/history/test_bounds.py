@@ -9,7 +9,7 @@ from cyme.monitoring.history import search
 from cyme.monitoring.listing.filters import TaskFilter
 from tests.monitoring.history.tasks import NOW, task, writer
 
-SIZE = 1_000_000
+SIZE = 1_010_000
 
 
 def failure(number, **more):

@@ -60,6 +60,14 @@ def test_a_selection_takes_each_app_with_its_own_release(tmp_path):
     assert not totals(tmp_path, Selection(since=0, until=int(NOW) - 120))
 
 
+def test_each_name_that_has_run_is_known_once(tmp_path):
+    history = writer(tmp_path)
+    history.write([], NOW)
+    assert performance.names(history.path, 5.0) == []
+    history.write([], NOW, runs=[run(NOW), run(NOW, release=2), run(NOW, name="bill")])
+    assert performance.names(history.path, 5.0) == ["bill", "export"]
+
+
 def test_endless_new_names_push_the_oldest_out(tmp_path):
     history = writer(tmp_path, bytes_max=400_000)
     for step in range(100):

@@ -42,6 +42,7 @@ def test_a_task_is_found_as_it_was_written(tmp_path):
     )
     writer(tmp_path).write([failed, task(2, uuid="ABC", queue=None, app=None, instance=None)], NOW)
     known = search.find(tmp_path / "tasks.sqlite", [failed.uuid, "ABC", "abc"], 5.0)
+    known.sort(key=lambda each: each.at)
     assert (known[0], known[1].queue, len(known)) == (replace(failed, place="a.py:1 in f"), None, 2)
     (listed,) = found(tmp_path, states=("FAILURE",))
     assert (listed.exception, listed.args, listed.traceback) == ("ValueError('x')", "(1,)", None)

@@ -64,6 +64,42 @@ def test_a_page_costs_no_more_if_many_older_tasks_match(tmp_path, steps):
     assert cost(1_000) < 2 * cost(50)
 
 
+def test_a_page_of_failures_costs_no_more_if_they_have_many_names(tmp_path, steps):
+    def cost(count):
+        failures = [task(2 * n, name=f"job{n}", state="FAILURE") for n in range(count)]
+        successes = [task(2 * number + 1) for number in range(count)]
+        return steps(found, written(tmp_path / str(count), failures + successes), FAILED, 5)
+
+    assert cost(500) < 2 * cost(20)
+
+
+def test_the_failures_that_an_earlier_cyme_has_written_are_found(tmp_path):
+    tasks = [task(0, state="FAILURE"), task(1), task(2, state="FAILURE")]
+    path = written(tmp_path, tasks)
+    with closing(sqlite3.connect(path)) as db, db:
+        db.execute("UPDATE tasks SET is_success = NULL")
+    assert found(path, FAILED) == [tasks[2].uuid, tasks[0].uuid]
+
+
+def test_a_count_by_a_text_stops_at_its_limit(tmp_path, monkeypatch):
+    monkeypatch.setattr(search, "TEXTS_COUNTED_MAX", 2)
+    path = written(tmp_path, [task(number) for number in range(3)])
+    counts = search.counts(path, [TaskFilter(text="shop"), TaskFilter()], (), 60.0)
+    assert counts == [TaskCount(2, is_exact=False), TaskCount(3)]
+
+
+def test_a_count_that_runs_out_of_time_spares_the_others(tmp_path, monkeypatch):
+    path = written(tmp_path, [task(0), task(1, state="FAILURE")])
+    are_late = iter([True, False])
+
+    def limit_time(db, _deadline):
+        db.set_progress_handler(next(are_late).__bool__, 1)
+
+    monkeypatch.setattr(search, "limit_time", limit_time)
+    counts = search.counts(path, [TaskFilter(), FAILED], (), 60.0)
+    assert counts == [TaskCount(0, is_exact=False), TaskCount(1)]
+
+
 def test_a_common_text_is_counted_among_the_tasks_of_a_rare_state(tmp_path, steps):
     wanted = TaskFilter(states=("FAILURE",), text="köln", in_arguments=True, is_wide=True)
 

@@ -136,7 +136,7 @@ def test_tasks_that_an_earlier_version_had_not_counted_yet_are_counted(tmp_path)
 
 
 def test_the_file_stays_within_its_bytes_and_keeps_the_newest(tmp_path):
-    history = writer(tmp_path, bytes_max=205_000)
+    history = writer(tmp_path, bytes_max=210_000)
     for first in range(0, 5_000, 500):
         history.write([task(number) for number in range(first, first + 500)], NOW + first + 500)
     history.close()
