@@ -6,8 +6,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, S
 from contextlib import AbstractContextManager
 from typing import NamedTuple, Protocol
 
+from msgspec import Struct
+
 from cyme.models.limits import LimitUsage, TaskLimit
-from cyme.models.open_tasks import EVERY_MESSAGE, CancelOutcome, Holdings, Needed, OpenTask
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile
@@ -122,6 +124,29 @@ class EventSwitch(Protocol):
         """Note how many workers have a node name."""
 
     def follow(self, follower: AlarmFollower) -> None: ...
+
+
+class Needed(Struct, frozen=True, kw_only=True):
+    """The messages that the reader of some queues needs. A pass may yield others too.
+
+    Attributes:
+        names: The names or shadow names of their tasks; None for all.
+        word: A text in lower case that their ids, names, queues or arguments have. A message whose
+            headers may lack a part of its arguments is needed too, and so is a retry.
+        has_id: Whether the task of an id is needed in any case.
+        first: If it is set, only so many of the oldest messages are needed. The rest stays unread.
+    """
+
+    names: Set[str] | None = None
+    word: str = ""
+    has_id: Callable[[str], bool] = lambda _uuid: False
+    first: int | None = None
+
+    def has_name(self, name: str, shadow: str | None) -> bool:
+        return self.names is None or name in self.names or shadow in self.names
+
+
+EVERY_MESSAGE = Needed()
 
 
 class QueuePass(Protocol):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Set
-
 from msgspec import Struct
 
 from cyme.text.arguments import Unmasked
@@ -22,29 +20,6 @@ class OpenTask(Struct, frozen=True, gc=False):
     is_retry: bool = False
     unmasked: Unmasked | None = None  # its arguments, as the headers of its message have them
     shadow: str = ""
-
-
-class Needed(Struct, frozen=True, kw_only=True):
-    """The messages that the reader of some queues needs. A pass may yield others too.
-
-    Attributes:
-        names: The names or shadow names of their tasks; None for all.
-        word: A text in lower case that their ids, names, queues or arguments have. A message whose
-            headers may lack a part of its arguments is needed too, and so is a retry.
-        has_id: Whether the task of an id is needed in any case.
-        first: If it is set, only so many of the oldest messages are needed. The rest stays unread.
-    """
-
-    names: Set[str] | None = None
-    word: str = ""
-    has_id: Callable[[str], bool] = lambda _uuid: False
-    first: int | None = None
-
-    def has_name(self, name: str, shadow: str | None) -> bool:
-        return self.names is None or name in self.names or shadow in self.names
-
-
-EVERY_MESSAGE = Needed()
 
 
 class Holdings(Struct, frozen=True, kw_only=True):

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 
-from cyme.brokers.surveys import AlarmFollower, Peek
+from cyme.brokers.surveys import EVERY_MESSAGE, AlarmFollower, Needed, Peek
 from cyme.errors import CymeError
-from cyme.models.open_tasks import EVERY_MESSAGE, CancelOutcome, Holdings, Needed, OpenTask
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.running_workers import MailboxName, Namesakes, RollCall, WorkerProfile

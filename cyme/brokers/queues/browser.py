@@ -27,10 +27,10 @@ from cyme.brokers.queues.amqp_pass import (
 )
 from cyme.brokers.queues.messages import PAGE
 from cyme.brokers.queues.redis_pass import RedisReader
-from cyme.brokers.surveys import Peek, QueuePass
+from cyme.brokers.surveys import EVERY_MESSAGE, Needed, Peek, QueuePass
 from cyme.greenlets.cooperation import give_way
 from cyme.models.broker import RABBITMQ, REDIS
-from cyme.models.open_tasks import EVERY_MESSAGE, Needed, OpenTask
+from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 
 CONNECT_TIMEOUT_S: Final = 5.0

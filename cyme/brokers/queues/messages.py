@@ -9,7 +9,8 @@ from typing import Any, Final
 import msgspec
 
 from cyme.brokers.queues.readers import sent_at
-from cyme.models.open_tasks import Needed, OpenTask
+from cyme.brokers.surveys import Needed
+from cyme.models.open_tasks import OpenTask
 from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
 from cyme.text.values import CUT, cut
 

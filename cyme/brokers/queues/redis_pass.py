@@ -14,7 +14,8 @@ from kombu import Connection
 from cyme.brokers.connection.redis_layouts import learn, lists_of
 from cyme.brokers.connection.redis_lists import OF_LIMITS, elements
 from cyme.brokers.queues.messages import PAGE, is_needed, json_or_none, task_in
-from cyme.models.open_tasks import Needed, OpenTask
+from cyme.brokers.surveys import Needed
+from cyme.models.open_tasks import OpenTask
 
 #: A page of a list has about this many bytes, and at most this many messages.
 PAGE_BYTES: Final = 512 * 1024

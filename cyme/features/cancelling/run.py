@@ -40,7 +40,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.tasks.reach import LISTED_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
-from cyme.features.workers.unmanaged_workers import SMALL_FLEET_MAX
+from cyme.features.workers.interfaces import SMALL_FLEET_MAX
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.cooperation import giving_way
 from cyme.greenlets.gather import for_all

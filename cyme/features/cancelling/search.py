@@ -18,13 +18,14 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.brokers.surveys import EVERY_MESSAGE, Needed
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.features.tasks.reach import ChosenTask, taken
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
-from cyme.models.open_tasks import EVERY_MESSAGE, Holdings, Needed, OpenTask
+from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.tasks.showing import ShownValues

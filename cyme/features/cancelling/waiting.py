@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Final
 
-from cyme.brokers.surveys import LimitReader, QueueBrowser
+from cyme.brokers.surveys import LimitReader, Needed, QueueBrowser
 from cyme.controller.lookup import Lookup
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
@@ -19,7 +19,6 @@ from cyme.features.cancelling.search import CancelRequest, CancelSearch
 from cyme.features.limits.use_cases import AppLimits
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.clock import Clock
-from cyme.models.open_tasks import Needed
 from cyme.models.records import Broker
 from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
 from cyme.text.words import counted, listed

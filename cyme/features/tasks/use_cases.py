@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from itertools import chain, islice
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import NotFound, Unavailable
@@ -476,7 +476,7 @@ class TaskReports(UseCases):
         /,
         *,
         timeout_s: float = TASK_QUERY_TIMEOUT_S,
-        **arguments: object,
+        **arguments: Any,
     ) -> Iterable[T]:
         """Return the answers of all branches, as any of them may once have collected events."""
         everyone = self._members.ids()

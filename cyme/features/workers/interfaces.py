@@ -11,6 +11,10 @@ from cyme.models.running_workers import RunningWorker
 #: The usual timeout for a list of all workers, in seconds.
 WORKER_SURVEY_TIMEOUT_S: Final = 6.0
 
+#: A fleet with more workers than this is *large*. Its pauses and timeouts grow with its size, and a
+#: request for its list causes no survey.
+SMALL_FLEET_MAX: Final = 100
+
 
 class WorkerSource(Protocol):
     """Knows some workers. Each has the id that its events have (``worker_id_of``)."""

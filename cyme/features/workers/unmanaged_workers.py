@@ -22,7 +22,7 @@ from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import AWAIT_LOAD, CymeError
 from cyme.features.workers.broker_plans import BrokerPlan, broker_plans, is_of_instance
-from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
+from cyme.features.workers.interfaces import SMALL_FLEET_MAX, WORKER_SURVEY_TIMEOUT_S
 from cyme.features.workers.kept_descriptions import KeptDescriptions
 from cyme.features.workers.task_events import WatchedEvents
 from cyme.features.workers.watch_coverage import WatchCoverage
@@ -59,9 +59,6 @@ SURVEY_PERIOD_S: Final = 60.0
 
 AT_A_TIME: Final = 16
 
-#: A fleet with more workers than this is *large*. Its pauses and timeouts grow with its size, and a
-#: request for its list causes no survey.
-SMALL_FLEET_MAX: Final = 100
 #: A worker that comes or goes causes a survey of a large fleet at most this often, in seconds.
 NEWS_PAUSE_S: Final = 3.0
 

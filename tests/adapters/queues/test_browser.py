@@ -11,9 +11,9 @@ from cyme.brokers.queues.amqp_pass import DELAY_LEVELS, DELAY_QUEUES
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.copies import KEYS_HEADER
 from cyme.brokers.queues.messages import PAGE, json_or_none, task_in
+from cyme.brokers.surveys import Needed
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.errors import BrokerUnavailable, NotSupported
-from cyme.models.open_tasks import Needed
 from tests.adapters.rabbitmq import QUORUM, RABBITMQ, Refusal
 from tests.adapters.redis import REDIS, envelope
 from tests.adapters.relay import SQS
