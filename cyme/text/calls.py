@@ -17,8 +17,8 @@ from cyme.text.values import CUT
 #: What senders write in place of a secret, with ``argsrepr`` and ``kwargsrepr``.
 _PLACEHOLDER = re.compile(
     # Python scans a text quickly only if each choice begins with a plain character of one case.
-    r"\*\*\*|\u2022\u2022\u2022|redacted"
-    r"|<(hidden|secret|filtered)[>\]]|\[(hidden|secret|filtered)[>\]]"
+    "\\*\\*\\*|\u2022\u2022\u2022|redacted"
+    r"|<(hidden|secret|filtered)[>\]]|\[(hidden|secret|filtered)[>\]]".encode()
 )
 
 
@@ -66,7 +66,8 @@ def _has_backslash(text: str) -> bool:
 
 
 def _is_incomplete(value: str) -> bool:
-    return value.endswith(CUT) or _PLACEHOLDER.search(value.lower()) is not None
+    lower = value.encode(errors="replace").lower()  # far quicker than that of a text beyond ASCII
+    return value.endswith(CUT) or _PLACEHOLDER.search(lower) is not None
 
 
 def _as_json(value: object) -> Any:

@@ -40,6 +40,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.tasks.reach import LISTED_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
+from cyme.features.workers.interfaces import SMALL_FLEET_MAX
 from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.cooperation import giving_way
 from cyme.greenlets.gather import for_all
@@ -162,12 +163,13 @@ class CancelRun(UseCases):
     def look(self, timeout_s: float) -> Finds:
         """Find the matching tasks, and cancel none."""
         with ExitStack() as passes:
-            search = self._search(passes, timeout_s)
+            search = self._search(passes, timeout_s, is_list=True)
             matches, _ = self._matches(search)
         problems = [warning for each in self._reports for warning in each.warnings]
         unlisting = [] if self._waiting.shows_taken else self._unlisting()
         problems += self._waiting.problems
-        return Finds(search, matches, self._waiting.unread, unlisting, problems)
+        unread = self._waiting.unread
+        return Finds(search, matches, self._waiting.counted, unread, unlisting, problems)
 
     def _cancel(self, search: CancelSearch, uuids: Sequence[str]) -> None:
         # A group's id covers its tasks. So it comes first, and is sent even if there is no room.
@@ -192,7 +194,9 @@ class CancelRun(UseCases):
 
     # --- finding ---------------------------------------------------------------------------------
 
-    def _search(self, passes: ExitStack, timeout_s: float) -> CancelSearch:
+    def _search(
+        self, passes: ExitStack, timeout_s: float, *, is_list: bool = False
+    ) -> CancelSearch:
         with late_branches() as late:
             search = self._new_search()
         if late and self._request.lasting_id is None:
@@ -201,8 +205,12 @@ class CancelRun(UseCases):
         # Tasks keep starting until they are cancelled, so ping workers while reading queues.
         finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
         passes.callback(finding.kill)
-        if self._request.includes_queues:
-            self._read_queues(search, passes, timeout_s)
+        try:
+            if self._request.includes_queues:
+                self._waiting.read(search, passes, timeout_s, is_list=is_list)
+        except CymeError as exc:
+            warning = f"The tasks that wait in queues are not known. {exc.detail}"
+            self._reports.append(shortfall(warning))
         finding.get()
         self._ask_workers(search)
         return search
@@ -230,7 +238,7 @@ class CancelRun(UseCases):
             cancelled=self._cancelled,
             heard_of=heard_of,
             locate=self._telemetry.locate,
-            shown_arguments=self._telemetry.values.shown_arguments,
+            values=self._telemetry.values,
         )
 
     def _failed_and_returning(self) -> list[TaskSighting]:
@@ -265,13 +273,15 @@ class CancelRun(UseCases):
             if self._statuses.of(instance).status.state not in ASKABLE:
                 continue
             is_wanted = apps is None or instance.app in apps
-            if is_wanted or self._includes_any(self._find.queues_consumed(instance)):
+            if is_wanted or self._waiting.includes_any(self._find.queues_consumed(instance)):
                 self._nodes[node] = self._find.broker_of(instance)
-        is_fresh = self._request.uuid is None
+        # A survey of a large fleet is costly, and a dry run can do with the latest one.
+        is_large = len(self._workers.recent(plan.broker)) > SMALL_FLEET_MAX
+        is_fresh = self._request.uuid is None and not (self._request.dry_run and is_large)
         for worker in self._workers.unsupervised_on(plan.broker, is_fresh=is_fresh):
             if worker.state is Presence.GONE:
                 continue
-            may_be_on_queues = not worker.answers or self._includes_any(worker.queues)
+            may_be_on_queues = not worker.answers or self._waiting.includes_any(worker.queues)
             if may_be_on_queues or worker.node in with_matches:
                 self._nodes[worker.node] = plan.broker
                 if worker.is_identified and worker.asked_at is None:
@@ -280,16 +290,6 @@ class CancelRun(UseCases):
                     self._plain.add(worker.node)
                 if not {"cancel", RULES_ADDITION}.issubset(worker.additions):
                     self._forgetful.add(worker.node)
-
-    def _includes_any(self, queues: Sequence[str]) -> bool:
-        return any(map(self._waiting.includes, queues))
-
-    def _read_queues(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
-        try:
-            self._waiting.read(search, passes, timeout_s)
-        except CymeError as exc:
-            warning = f"The tasks that wait in queues are not known. {exc.detail}"
-            self._reports.append(shortfall(warning))
 
     def _ask_workers(self, search: CancelSearch) -> None:
         self._holdings = self._ask(

@@ -10,13 +10,15 @@ later tasks. The search therefore collects ids, from three sources:
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.brokers.surveys import EVERY_MESSAGE, Needed
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
@@ -26,9 +28,9 @@ from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, WorkerLocation, matcher
+from cyme.monitoring.tasks.showing import ShownValues
 from cyme.monitoring.values.matching import has_gap
 from cyme.monitoring.vitals import TaskSighting
-from cyme.text.arguments import Unmasked
 from cyme.values import replace
 from cyme.worker_protocol.cancelled_ids import is_reusable
 
@@ -36,6 +38,9 @@ _IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
 
 #: A search remembers the apps for this many pairs of a queue and a name.
 _KINDS_KEPT = 4096
+
+#: However a text matches, the task has each of these parts. A sigma has two forms in lower case.
+_WORD = re.compile(r"[^\W\N{GREEK SMALL LETTER SIGMA}\N{GREEK SMALL LETTER FINAL SIGMA}]+")
 
 
 class CancelRequest(Struct, frozen=True, kw_only=True):
@@ -86,7 +91,7 @@ class CancelSearch:
         by_events: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
-        shown_arguments: Returns the arguments of a message as its apps let a search see them.
+        values: Gives the arguments of a message as its apps let a search see them.
 
     Attributes:
         matches: The tasks that were seen in a queue or at a worker.
@@ -105,7 +110,7 @@ class CancelSearch:
         cancelled: CancelledTasks,
         heard_of: Callable[[str], TaskSighting | None],
         locate: Callable[[str], WorkerLocation],
-        shown_arguments: Callable[[Collection[str], Unmasked | None], tuple[str, str]],
+        values: ShownValues,
     ) -> None:
         self.request = request
         self.plan = plan
@@ -113,13 +118,14 @@ class CancelSearch:
         self.cancelled = cancelled
         self.heard_of = heard_of
         self.locate = locate
-        self.shown_arguments = shown_arguments
+        self.values = values
         task_filter = self.request.wanted
         self._is_timed = task_filter.since is not None or task_filter.until is not None
         self._fits = matcher(replace(timeless(task_filter), apps=None, group=None), self.locate)
         self._is_in_time = matcher(
             TaskFilter(since=task_filter.since, until=task_filter.until), lambda _: NOWHERE
         )
+        self._takes_any = task_filter == TaskFilter(apps=task_filter.apps, limit=task_filter.limit)
         self._apps_in = lru_cache(_KINDS_KEPT)(plan.apps_of)
         self.matches: dict[str, Match] = {}
         self.undated: set[str] = set()
@@ -134,6 +140,22 @@ class CancelSearch:
     def room(self) -> int:
         """How many new ids fit beside those of cancelled tasks that still wait."""
         return max(0, cancelled_tasks.COUNT_MAX - len(self.still_waiting))
+
+    @cached_property
+    def needed(self) -> Needed:
+        """The messages that can change the result."""
+        wanted = self.request.wanted
+        if self.request.uuid is not None:
+            return EVERY_MESSAGE
+        # Hidden arguments must not decide, because the count of unsearched tasks would reveal them.
+        are_known = self.plan.queues.keys() >= set(wanted.queues or ())
+        is_shown = are_known and all(map(self.values.shows_arguments, self.plan.tasks))
+        words = _WORD.findall((wanted.text or "").lower()) if is_shown else []
+        return Needed(
+            names=None if wanted.names is None else frozenset(wanted.names),
+            word=max(words, key=len, default=""),
+            has_id=lambda uuid: uuid in self.by_events or self.cancelled.has_entry(uuid),
+        )
 
     def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
         for task in tasks:
@@ -167,7 +189,7 @@ class CancelSearch:
         heard = self.by_events.get(task.uuid) or self.heard_of(task.uuid)
         if heard is not None and (heard.args or heard.kwargs):
             return taken(replace(heard, name=task.name))
-        args, kwargs = self.shown_arguments(self._apps_of(task, match.node), task.unmasked)
+        args, kwargs = self.values.shown_arguments(self._apps_of(task, match.node), task.unmasked)
         return taken(TaskSighting(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
 
     def scope_of(self, uuid: str) -> Collection[str]:
@@ -217,21 +239,27 @@ class CancelSearch:
 
     def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
         uuid = self.request.uuid
-        group = self.request.wanted.group
         apps = self.request.wanted.apps
         if uuid is not None:
             return uuid in (task.uuid, *task.groups) and not self._is_of_other_app(task, node)
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
+        if apps is not None and self._apps_of(task, node).isdisjoint(apps):
+            return False
+        is_match = self._takes_any or self._matches_filter(task, node, state)
+        return is_match and self._passes_confinement(task, node)
+
+    def _matches_filter(self, task: OpenTask, node: str, state: str) -> bool:
+        if not (self.needed.has_name(task.name, task.shadow) or task.uuid in self.by_events):
+            return False
+        group = self.request.wanted.group
         sighting = self._sighting(task, node, state)
         if group is not None and group not in (sighting.group, *task.groups):
-            return False
-        if apps is not None and self._apps_of(task, node).isdisjoint(apps):
             return False
         if not self._fits(sighting):
             self._note_no_match(sighting)
             return False
-        return self._passes_time_range(sighting) and self._passes_confinement(task, node)
+        return self._passes_time_range(sighting)
 
     def _is_of_other_app(self, task: OpenTask, node: str) -> bool:
         wanted = self.request.wanted.apps
@@ -271,7 +299,7 @@ class CancelSearch:
         base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
         if self.request.wanted.in_arguments and not _is_whole(base.args, base.kwargs):
-            args, kwargs = self.shown_arguments(self._apps_of(task, node), task.unmasked)
+            args, kwargs = self.values.shown_arguments(self._apps_of(task, node), task.unmasked)
             if _is_whole(args, kwargs) or not (base.args or base.kwargs):
                 base = replace(base, args=args, kwargs=kwargs)
         shadow = task.shadow or base.shadow
@@ -286,13 +314,15 @@ class Finds(NamedTuple):
     """What a search has found, and what it could not read.
 
     Attributes:
-        unread: The number of unread messages, by queue.
+        counted: The number of further matches, whose messages were not read.
+        unread: The number of other unread messages, by queue.
         unlisting: The workers that have not listed all their tasks.
         problems: Sentences on the queues and histories that could not be read.
     """
 
     search: CancelSearch
     matches: Mapping[str, Match]
+    counted: int
     unread: Mapping[str, int]
     unlisting: Collection[str]
     problems: Collection[str]

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.history.columns import COLUMNS, sightings
 from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.rows import execute
 from cyme.monitoring.performance import spans
@@ -166,7 +166,7 @@ def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
     if row is None:
         return False
     rows = db.execute(_EARLIER_TASKS, row).fetchall()
-    ended = (each for each in map(sighting, rows) if each.state in {"SUCCESS", "FAILURE"})
+    ended = (each for each in sightings(rows) if each.state in {"SUCCESS", "FAILURE"})
     _add_runs(db, (earlier_run(each) for each in ended if each.name), now)
     db.execute("DELETE FROM uncounted")
     if len(rows) == EARLIER_MAX:
@@ -176,6 +176,20 @@ def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
 
 
 # --- reading -------------------------------------------------------------------------------------
+
+
+def names(path: Path, timeout_s: float) -> list[str]:
+    """Return the names of the tasks that have run. Raises ``sqlite3.Error`` like a search."""
+    # Each step jumps to the next name in the key, so the rows of a name are not read.
+    query = """
+        WITH RECURSIVE known (name) AS (
+            SELECT min(name) FROM totals UNION ALL
+            SELECT (SELECT min(name) FROM totals WHERE name > known.name) FROM known
+            WHERE name IS NOT NULL
+        ) SELECT json_group_array(name) FROM known WHERE name IS NOT NULL
+    """
+    with reading(path, timeout_s) as db:
+        return msgspec.json.decode(db.execute(query).fetchone()[0], type=list[str])
 
 
 def totals_by_name(

@@ -24,7 +24,7 @@ from cyme.monitoring.history.columns import (
     DETAILS,
     packed_id,
     selected,
-    sighting,
+    sightings,
 )
 from cyme.monitoring.history.connections import limit_time, reading
 from cyme.monitoring.history.text_conditions import (
@@ -59,6 +59,9 @@ from cyme.values import replace
 NEWEST_ROWS: Final = 2_000
 NEWEST_READ: Final = 400
 
+#: A count by a text reads each match, so it stops at this many.
+TEXTS_COUNTED_MAX: Final = 20_000
+
 #: Rows that the index of words lacks are read in portions of this many.
 SCANNED_AT_ONCE: Final = 20_000
 
@@ -67,6 +70,10 @@ SCANNED_AT_ONCE: Final = 20_000
 _WITH_LABELS: Final = "CROSS JOIN labels ON labels.id = tasks.labels"
 _FROM: Final = f"FROM tasks {_WITH_LABELS}"
 _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
+
+#: What a scan of the newest rows reads: a table, and the condition that its index needs.
+_ALL: Final = ("tasks", "true")
+_NO_SUCCESSES: Final = ("tasks INDEXED BY unsuccessful_tasks", schema.MAY_BE_NO_SUCCESS)
 
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
 _RELATED: Final = {
@@ -81,26 +88,25 @@ _HAS_EITHER_NAME: Final = (
     f"position IN ({_WITH_SHADOWS} UNION SELECT position {_FROM_LABELS} WHERE name IN {_NAMES})"
 )
 
-#: The fraction of a search's time that the reading of texts may take.
+#: The fraction of a search's time that the reading of texts, or the counting, may take.
 _TEXTS_PART: Final = 0.7
 
 
 def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
     """Return the full records of tasks. Raises the same errors as ``search``."""
-    query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid = ?"
+    query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid IN ({schema.LISTED_IDS})"
     with reading(path, timeout_s) as db:
-        rows = [db.execute(query, (packed_id(uuid),)).fetchone() for uuid in uuids]
-    return [sighting(row) for row in rows if row is not None]
+        return sightings(db.execute(query, schema.listed_ids(uuids)).fetchall())
 
 
 def find_with_oldest(
     path: Path, uuids: Sequence[str], timeout_s: float
 ) -> tuple[list[TaskSighting], float]:
     """Return the result of ``find`` and the time of the oldest task, or infinity for no tasks."""
-    sightings = find(path, uuids, timeout_s / 2)
+    tasks = find(path, uuids, timeout_s / 2)
     with reading(path, timeout_s / 2) as db:
         (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
-    return sightings, float("inf") if oldest is None else moment_at(oldest)
+    return tasks, float("inf") if oldest is None else moment_at(oldest)
 
 
 def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matches:
@@ -125,7 +131,7 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             " ORDER BY position DESC",
             (json.dumps(positions),),
         ).fetchall()
-        return Matches([sighting(row) for row in rows], is_late=not is_in_time)
+        return Matches(sightings(rows), is_late=not is_in_time)
 
 
 def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
@@ -138,7 +144,11 @@ def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float
 def counts(
     path: Path, filters: Sequence[TaskFilter], left_out: Sequence[str], timeout_s: float
 ) -> list[TaskCount]:
-    """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``."""
+    """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``.
+
+    A count that runs out of time is not exact, and leaves time for the others.
+    """
+    deadline = time.monotonic() + timeout_s * _TEXTS_PART
     with reading(path, timeout_s) as db:
         db.create_function("packed_id", 1, packed_id)
         db.execute("BEGIN")  # all counts see the same rows
@@ -147,7 +157,21 @@ def counts(
             " WHERE uuid IN (SELECT packed_id(value) FROM json_each(?))",
             (json.dumps(left_out),),
         )
-        return [_Search(db, each, COUNTED_MAX).count() for each in filters]
+        found = []
+        for number, wanted in enumerate(filters, start=1):
+            now = time.monotonic()
+            limit_time(db, deadline if number == len(filters) else (now + deadline) / 2)
+            found.append(_count(db, wanted))
+        return found
+
+
+def _count(db: sqlite3.Connection, wanted: TaskFilter) -> TaskCount:
+    try:
+        return _Search(db, wanted, TEXTS_COUNTED_MAX if wanted.text else COUNTED_MAX).count()
+    except sqlite3.OperationalError as exc:
+        if exc.sqlite_errorcode != sqlite3.SQLITE_INTERRUPT:
+            raise
+        return TaskCount(0, is_exact=False)
 
 
 def conditions_of(db: sqlite3.Connection, wanted: TaskFilter) -> tuple[str, dict[str, object]]:
@@ -189,6 +213,8 @@ class _Search:
             related.append(words.WITH_GAP)
         #: Whether the index of labels reaches the tasks without reading many others.
         self._is_rare = not related and bool(is_no_success or wanted.names or wanted.workers)
+        #: Whether a scan can leave out the successes, and then finds many matches.
+        self._is_by_state = bool(is_no_success) and not (related or wanted.names or wanted.workers)
         if wanted.hint and wanted.hint.texts:
             has_texts, values = hints.may_have_texts(wanted.hint.texts)
             self._values |= values
@@ -222,12 +248,14 @@ class _Search:
             fits += f" AND ({self._labels_fit} OR {ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
+        table, is_scanned = _NO_SUCCESSES if self._is_by_state else _ALL
         row = self._db.execute(
-            "SELECT position FROM tasks WHERE position < ? ORDER BY position DESC LIMIT 1 OFFSET ?",
+            f"SELECT position FROM {table} WHERE {is_scanned} AND position < ?"
+            " ORDER BY position DESC LIMIT 1 OFFSET ?",
             (self._until, self._rows_to_scan()),
         ).fetchone()
         first = self._from if row is None else max(self._from, row[0])
-        positions = self._newest(fits, first, self._until)
+        positions = self._newest(f"{is_scanned} AND {fits}", first, self._until, table)
         if len(positions) < self._limit and first > self._from:
             positions += self._by_indexes(first, self._limit - len(positions))
         return positions
@@ -237,7 +265,9 @@ class _Search:
         usual = NEWEST_READ if self._wanted.text else NEWEST_ROWS
         if self._limit < LIMIT_MAX:
             return usual
-        return 0 if self._is_rare else max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
+        if self._is_rare and not self._is_by_state:
+            return 0
+        return max(usual, min(2 * self._limit, SCANNED_AT_ONCE))
 
     def with_texts(self, found: Sequence[int]) -> tuple[list[int], bool]:
         """Add the tasks whose texts match, and return whether there was time to read them all."""
@@ -322,15 +352,15 @@ class _Search:
             is_exact = is_whole and len(positions) < self._limit
             return TaskCount(len(set(positions) - left_out), is_exact)
         fits, _ = self.conditions()
-        matches = self._counted(f"{fits} AND position NOT IN left_out")
+        matches = self._counted(f"{fits} AND position NOT IN left_out", self._limit)
         return TaskCount(matches, is_exact=matches < self._limit)
 
-    def _counted(self, fits: str) -> int:
+    def _counted(self, fits: str, limit: int) -> int:
         # The index of labels reaches the tasks of a rare state without reading the others.
         is_by_labels = self._is_rare or (self._wanted.states and not self._is_related)
         source = _FROM_LABELS if is_by_labels else f"FROM tasks {_labels_for(self._chosen)}"
         where = f"{fits} AND position >= :first AND position < :until"
-        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        values = {**self._values, "first": self._from, "until": self._until, "limit": limit}
         query = f"SELECT count(*) FROM (SELECT 1 {source} WHERE {where} LIMIT :limit)"
         return int(self._db.execute(query, values).fetchone()[0])
 
@@ -338,8 +368,8 @@ class _Search:
         """Return whether the labels select fewer tasks than the index of words does."""
         if not (self._is_rare and self._wanted.in_arguments and words.has_fts5() and self._query):
             return False
-        left = self._counted(self._has_labels)
-        if left >= self._limit:
+        left = self._counted(self._has_labels, COUNTED_MAX)
+        if left >= COUNTED_MAX:
             return False
         for table in (part.table for part in words.parts(self._db)):
             query = f"SELECT count(*) FROM (SELECT 1 FROM {table} WHERE {table} MATCH ? LIMIT ?)"
@@ -366,9 +396,9 @@ class _Search:
             )
         return sorted(set(positions), reverse=True)[:limit]
 
-    def _newest(self, where: str, first: int, until: int) -> list[int]:
+    def _newest(self, where: str, first: int, until: int, table: str = "tasks") -> list[int]:
         """Return the newest tasks between two positions that satisfy an SQL condition."""
-        source = f"FROM tasks {_labels_for(where)}"
+        source = f"FROM {table} {_labels_for(where)}"
         return self._positions_of(
             f"SELECT position {source} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",

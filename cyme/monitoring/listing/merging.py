@@ -10,7 +10,10 @@ Laws:
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
+from heapq import merge
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -27,6 +30,9 @@ from cyme.values import replace
 #: Maximum number of tasks, and of bytes, that another branch accepts in one reply.
 PAGE_MAX: Final = 2_000
 BYTES_MAX: Final = 600_000
+
+#: The size of tasks is estimated from this many.
+_SAMPLE: Final = 20
 
 #: The fields that only the first events of a task contain: those of all its tries, and of one.
 _OF_CALL: Final = fields_of(Scope.CALL)
@@ -58,6 +64,21 @@ class FoundTasks(Struct, frozen=True, kw_only=True):
     packed: bytes
     is_whole: bool
     is_late: bool = False
+
+    @property
+    def tasks(self) -> Sequence[TaskSighting]:
+        try:
+            return _decode(self.packed)
+        except msgspec.DecodeError:
+            return ()  # the other branch has a later version with another format
+
+
+class OwnTasks(Struct, frozen=True, kw_only=True):
+    """The same before it is packed."""
+
+    tasks: Sequence[TaskSighting]
+    is_whole: bool
+    is_late: bool
 
 
 class TaskList(Struct, frozen=True, kw_only=True):
@@ -124,11 +145,10 @@ def latest_by_id(tasks: Iterable[TaskSighting]) -> dict[str, TaskSighting]:
     return latest
 
 
-def tasks_in(part: FoundTasks) -> tuple[TaskSighting, ...]:
-    try:
-        return _decode(part.packed)
-    except msgspec.DecodeError:
-        return ()  # the other branch has a later version with another format
+def count_in_reply(tasks: Sequence[TaskSighting]) -> int:
+    """Return how many tasks fit into a reply, if they are as large as the last of some."""
+    sample = tasks[-_SAMPLE:]
+    return min(PAGE_MAX, BYTES_MAX * len(sample) // len(_encode(sample)))
 
 
 def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
@@ -141,21 +161,25 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
     return FoundTasks(packed=packed, is_whole=is_whole)
 
 
-def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
+def task_list(parts: Iterable[FoundTasks | OwnTasks], wanted: TaskFilter) -> TaskList:
     """Return one page of matching tasks from the results of several branches."""
-    latest: dict[str, tuple[int, TaskSighting]] = {}
-    whole_to = 0
-    for part in parts:
-        ordered = [(position_of(task.at, task.uuid), task) for task in tasks_in(part)]
-        for position, task in ordered:
-            at, other = latest.get(task.uuid, (position, task))
-            latest[task.uuid] = (
-                max(at, position),
-                (completed(task, other) if at <= position else completed(other, task)),
-            )
-        if ordered and not part.is_whole:
-            whole_to = max(whole_to, ordered[-1][0])
-    every = sorted(latest.values(), key=lambda each: each[0], reverse=True)
-    page = [each for each in every if each[0] >= whole_to][: wanted.limit]
-    has_more = bool(page) and (whole_to > 0 or len(page) < len(every))
-    return TaskList(tasks=tuple(task for _, task in page), cursor=page[-1][0] if has_more else None)
+    lists = [(part.tasks, part.is_whole) for part in parts]
+    ends = (_position(tasks[-1]) for tasks, is_whole in lists if tasks and not is_whole)
+    whole_to = max(ends, default=0)
+    # Each task has the place of its newest record, even if an earlier one is shown.
+    newest: list[TaskSighting] = []
+    shown: dict[str, TaskSighting] = {}
+    for task in merge(*(tasks for tasks, _ in reversed(lists)), key=_position, reverse=True):
+        later = shown.get(task.uuid)
+        if later is None:
+            newest.append(task)
+        shown[task.uuid] = task if later is None else completed(later, task)
+    certain = bisect_right(newest, -whole_to, key=lambda task: -_position(task))
+    count = min(certain, wanted.limit)
+    has_more = count > 0 and (whole_to > 0 or count < len(newest))
+    cursor = _position(newest[count - 1]) if has_more else None
+    return TaskList(tasks=tuple(islice(shown.values(), count)), cursor=cursor)
+
+
+def _position(task: TaskSighting) -> int:
+    return position_of(task.at, task.uuid)
