@@ -4,7 +4,7 @@ import random
 
 import gevent
 
-from cyme.greenlets.cooperation import RECORDS_PER_BATCH
+from cyme.greenlets import cooperation
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 
@@ -104,7 +104,9 @@ def test_a_schedule_needs_no_queue_where_an_instance_runs_an_application(client)
     assert "often" not in tried(client, instance, schedule)
 
 
-def test_others_have_their_turn_while_many_changes_are_tried(client):
+def test_others_have_their_turn_while_many_changes_are_tried(client, monkeypatch):
+    monkeypatch.setattr(cooperation, "TURN_S", 0.0)
+    monkeypatch.setattr(cooperation, "_turn_ends_at", 0.0)
     rounds = []
 
     def count_rounds():
@@ -113,7 +115,7 @@ def test_others_have_their_turn_while_many_changes_are_tried(client):
             gevent.sleep(0)
 
     other = gevent.spawn(count_rounds)
-    tried(client, *(("queue", f"q{number}", {}) for number in range(4 * RECORDS_PER_BATCH)))
+    tried(client, *(("queue", f"q{number}", {}) for number in range(4)))
     other.kill()
     assert len(rounds) >= 4
 

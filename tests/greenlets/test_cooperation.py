@@ -12,6 +12,6 @@ def test_the_time_decides_how_often_work_gives_way_and_not_the_number_of_steps(m
     monkeypatch.setattr(cooperation, "_turn_ends_at", cooperation.TURN_S)
     pauses = []
     replace_own_sleep(monkeypatch, pauses.append)
-    for step in cooperation.giving_way([0.1] * 5 + [2.0] * 3 + [0.1] * 5):
+    for step in cooperation.cooperatively([0.1] * 5 + [2.0] * 3 + [0.1] * 5):
         clock.now += step * cooperation.TURN_S
     assert pauses == [cooperation.YIELD_S] * 3

@@ -20,7 +20,7 @@ from cyme.api.metering.table import METRICS, OTHER
 from cyme.api.metrics import Meter
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
@@ -78,7 +78,7 @@ class AppCollector:
             names = family.metric.labels
             own = [
                 (values, figure)
-                for values, figure in giving_way(family.rows)
+                for values, figure in cooperatively(family.rows)
                 if self._is_own(dict(zip(names, map(str, values), strict=False)), consumed)
             ]
             if own:
@@ -144,7 +144,7 @@ class MetricsCollector:
             _of_harm(ledgers.values()),
             _of_task_usage(ledgers.values()),
         ):
-            yield from giving_way(families)
+            yield from cooperatively(families)
 
     def of_app(self, app: str) -> AppCollector:
         return AppCollector(self, app)
@@ -292,7 +292,7 @@ def _of_tasks(ledgers: Mapping[str, TaskLedger]) -> Iterator[Family]:
     rows: dict[TaskEventKind, dict[tuple[str, ...], int]] = {
         kind: defaultdict(int) for kind in _TASK_EVENTS
     }
-    for row in giving_way(counts):
+    for row in cooperatively(counts):
         worker = OTHER if together else row.worker
         rows[row.kind][row.name, row.queue, worker, row.exception] += row.count
         if row.kind is not TaskEventKind.SENT:
@@ -338,7 +338,7 @@ def _of_workers(service: Service, app: str | None = None) -> Iterator[Family]:
     watched = service.running_workers.watched(app)
     answering = [each.node for each in watched if each.answers]
     supervised = filter(is_shown, service.vitals.nodes_running(listening))
-    for node in giving_way(chain(supervised, answering)):
+    for node in cooperatively(chain(supervised, answering)):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
     yield _family("celery_worker_up", [((node,), is_up) for node, is_up in up.items()])

@@ -11,7 +11,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from cyme.api.metering.table import Metric, MetricKind
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.late_import import late_import
 from cyme.monitoring.histogram import Histogram
 
@@ -51,7 +51,7 @@ def _parts(family: Family, is_open_metrics: bool) -> Iterator[str]:
     yield f"# HELP {name} {metric.help}\n# TYPE {name} {metric.kind}\n"
     by_name = sorted((label, at) for at, label in enumerate(metric.labels))
     bound_at = sum(label < _BOUND for label in metric.labels)
-    for values, figure in giving_way(family.rows):
+    for values, figure in cooperatively(family.rows):
         labels = [f'{it}="{_escaped(values[at])}"' for it, at in by_name if at < len(values)]
         if isinstance(figure, Histogram):
             assert metric.kind is MetricKind.HISTOGRAM

@@ -32,9 +32,6 @@ STREAM_BATCH_WINDOW_S = 0.03
 #: Interval between heartbeats, in seconds. Each also checks that the listener still has access.
 STREAM_HEARTBEAT_PERIOD_S = 15.0
 
-#: Yield to other greenlets after this many listeners.
-PUSHES_PER_BATCH = 25
-
 #: The ``Retry-After`` for a client that is refused a stream, in seconds.
 RETRY_AFTER_S = 10.0
 
@@ -232,7 +229,7 @@ class Broadcaster:
                 continue
             all_of_it = frames(arrivals)
             first = arrivals[0].position if arrivals else 0
-            for listener in cooperatively(list(channel.listeners), PUSHES_PER_BATCH):
+            for listener in cooperatively(list(channel.listeners)):
                 client = listener.client
                 if lost:
                     client.lose(lost)
@@ -244,7 +241,7 @@ class Broadcaster:
     def _send_heartbeat(self) -> None:
         """Send a heartbeat to every listener, and remove those that have lost access."""
         feed_cursors = self._feed.known()
-        for listener in cooperatively(list(self._listeners), PUSHES_PER_BATCH):
+        for listener in cooperatively(list(self._listeners)):
             if not listener.may_listen():
                 self._remove(listener)
             else:

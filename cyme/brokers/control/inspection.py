@@ -48,7 +48,7 @@ from cyme.brokers.control.stored_results import stored_results
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import delivered_ids, unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import (
     Failure,
     Inspection,
@@ -132,7 +132,7 @@ class CeleryInspections:
         with suppress(CymeError):
             self._ask(broker, asked, None, timeout_s)
         by_node = complete_replies(asked)
-        return {node: settings_of(replies) for node, replies in giving_way(by_node.items())}
+        return {node: settings_of(replies) for node, replies in cooperatively(by_node.items())}
 
     def stored_results(self, broker: Broker, *, timeout_s: float) -> StoredResults | None:
         if broker.kind.is_in_memory:
@@ -284,7 +284,7 @@ def _redis_info(connection: Connection) -> RedisInfo:
 
 
 def _answers(by_node: Mapping[str, Mapping[str, object]]) -> dict[str, WorkerAnswer]:
-    return {node: answer_of(replies) for node, replies in giving_way(by_node.items())}
+    return {node: answer_of(replies) for node, replies in cooperatively(by_node.items())}
 
 
 def _refuse(_reason: str) -> None:

@@ -19,7 +19,7 @@ from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.mailbox import PendingCommand, questions, usable_replies
 from cyme.brokers.interfaces import ProbeOf
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.scaling import WorkerLoad
@@ -65,7 +65,7 @@ class CeleryLoadProbe(CeleryControl):
         asked = questions(names, nodes)
         self._ask(asked, timeout_s)
         if registered := next((it.answers for it in asked if it.command == "registered"), None):
-            tasks_of_workers = map(registered_tasks, giving_way(list(registered.values())))
+            tasks_of_workers = map(registered_tasks, cooperatively(list(registered.values())))
             self._limited = {
                 name for each in tasks_of_workers for name, limit in each.items() if limit
             }
@@ -75,7 +75,7 @@ class CeleryLoadProbe(CeleryControl):
             for node in stats.answers.keys() & nodes:
                 load = self._load_of({"stats": stats.answers[node]})
                 loads[node] = replace(load, active=load.slots or 1)
-        replies = giving_way(usable_replies(asked).items())
+        replies = cooperatively(usable_replies(asked).items())
         loads |= {node: self._load_of(each) for node, each in replies}
         self._earlier.append(asked[0])
         for stats in self._earlier:

@@ -61,7 +61,7 @@ from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
 from cyme.errors import BrokerUnavailable, still_loading
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import worker_id_of
@@ -203,7 +203,7 @@ class CelerySurveys:
                 stats.answers.get(node),
                 active.answers.get(node),
             )
-            for node, answer in giving_way(list(queues.answers.items()))
+            for node, answer in cooperatively(list(queues.answers.items()))
             if node in registered.answers
         }
 

@@ -41,7 +41,7 @@ from cyme.features.tasks.reach import LISTED_MAX
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.gather import for_all
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -298,7 +298,7 @@ class CancelRun(UseCases):
                 broker, nodes, plain=self._plain, timeout_s=CANCEL_REPLY_TIMEOUT_S
             ),
         )
-        for node, holdings in giving_way(self._holdings.items()):
+        for node, holdings in cooperatively(self._holdings.items()):
             search.add_held(node, holdings)
 
     def _ask(

@@ -19,7 +19,7 @@ from cyme.features.diagnosis.rules.timed import TASKS_MIN, even_gap_s
 from cyme.features.schedules.rules.timetable import is_run_id
 from cyme.features.tasks.charts import TaskCharts
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.listing.merging import PAGE_MAX
 from cyme.monitoring.task_charts import ChartFilter
@@ -91,7 +91,7 @@ class PeriodicTasks(UseCases):
         """Yield the latest tasks of some names, by app and name."""
         for app, own in groupby(sorted(names), key=itemgetter(0)):
             tasks = self._latest_of_app(app, [name for _, name in own], deadline)
-            yield from (((app, name), each) for name, each in giving_way(tasks.items()))
+            yield from (((app, name), each) for name, each in cooperatively(tasks.items()))
 
     def _latest_of_app(self, app: str, names: Sequence[str], deadline: float) -> dict[str, _Tasks]:
         """Read the names together, because a search costs as much as a hundred of its rows."""

@@ -27,7 +27,7 @@ from cyme.features.review.rules.redis_memory import is_filling
 from cyme.features.review.rules.retries import outage_of
 from cyme.features.review.samples import Samples, run_of
 from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.records import Broker
 from cyme.models.task_events import STARTED
 from cyme.monitoring.accounts.record import Account
@@ -82,7 +82,7 @@ class ReviewFactFinder(UseCases):
         try:
             accounts = self._accounts(apps, broker.now)
             stored = self._samples.stored_runs(accounts)
-            retried = self._samples.retried([it for it in giving_way(accounts) if outage_of(it)])
+            retried = self._samples.retried([it for it in cooperatively(accounts) if outage_of(it)])
             workers, silent = asking.get()
         finally:
             asking.kill(block=False)
@@ -97,7 +97,7 @@ class ReviewFactFinder(UseCases):
                 retried=retried.get((each.app, each.name), ()),
                 entry=self._entry_of(each, beats[each.app] or {}),
             )
-            for each in giving_way(accounts)
+            for each in cooperatively(accounts)
         ]
         results = None
         if is_filling(broker):
@@ -114,7 +114,7 @@ class ReviewFactFinder(UseCases):
     def _accounts(self, apps: Collection[str], now: float) -> list[Account]:
         """Return copies of the accounts, because those change while the review waits."""
         accounts = []
-        for account in giving_way(list(self._telemetry.accounts)):
+        for account in cooperatively(list(self._telemetry.accounts)):
             periods = [each for each in account.periods if each.last_at >= now - SPAN_S]
             if account.app in apps and account.name and periods:
                 accounts.append(replace(account, periods=periods))
@@ -162,7 +162,7 @@ class ReviewFactFinder(UseCases):
         recent = ledger.recents.newest(lambda _: True, TASKS_MAX)
         named += [((app_of(each.worker_id) or each.app, each.name), each) for each in recent]
         by_id: dict[_Name, dict[str, Run]] = defaultdict(dict)
-        for name, task in giving_way(named):
+        for name, task in cooperatively(named):
             if run := run_of(task):
                 by_id[name][task.uuid] = run
         receipt = attrgetter("received_at")

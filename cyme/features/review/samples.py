@@ -12,7 +12,7 @@ from typing import Any, Final
 from cyme.features.review.rules.inputs import Retried, Run
 from cyme.features.review.rules.mixed_queues import LONG_S
 from cyme.features.tasks.use_cases import TaskReports
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.tasks import TaskState
 from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
@@ -44,7 +44,7 @@ class Samples:
 
     def stored_runs(self, accounts: Sequence[Account]) -> list[TaskSighting]:
         """Return the rare runs that matter, which a busy broker soon drops from memory."""
-        times = ((all_run_times(each.periods), each) for each in giving_way(accounts))
+        times = ((all_run_times(each.periods), each) for each in cooperatively(accounts))
         rare = [(it, each) for it, each in times if it.longer_than(LONG_S) or _has_held(each)]
         tasks: list[TaskSighting] = []
         longest_first = nlargest(NAMES_MAX, rare, key=lambda pair: pair[0].typical_s)

@@ -29,7 +29,7 @@ from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
 from cyme.features.tasks.accounts import AccountReports
 from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.application import Application
 from cyme.models.groups import GROUP, Group, Queues, sorted_queues
 from cyme.models.names import direct_queue, group_name, is_stand_in
@@ -195,7 +195,7 @@ class ScalingFacts(UseCases):
         parts = shares(claims, {queue: depths[queue] for queue in unpaused})
         groups = []
         by_group = unmanaged_by_group(unmanaged)
-        for claim in giving_way(claims):
+        for claim in cooperatively(claims):
             queues = claim.queues
             own = parts[claim.name]
             is_named = claim.name != group_name(queues)

@@ -55,9 +55,8 @@ UNREAD_S: Final = EVENTS_PERIOD_S + 3.0
 #: A branch that is more seconds behind concludes nothing, because a task's end may be unread.
 LAG_S_MAX: Final = 0.1
 
-#: One look is about at most this many tasks. Other greenlets run after each so many.
+#: One look is about at most this many tasks.
 DOUBTED_MAX: Final = 5_000
-TASKS_PER_TURN: Final = 200
 
 
 class _Check(Struct, kw_only=True):
@@ -145,7 +144,7 @@ class Settling(PeriodicTask):
         until = now - doubts.QUIET_S
         followed_since = self._facts.followed_since(ledger)
         tasks = [*ledger.recents.open(), *ledger.lost_tasks(), *ledger.stored.values()]
-        for task in cooperatively(tasks, 10 * TASKS_PER_TURN):
+        for task in cooperatively(tasks):
             check = memory.checks.get(task.uuid)
             if check is not None and check.heard != task.heard:
                 del memory.checks[task.uuid]
@@ -163,7 +162,7 @@ class Settling(PeriodicTask):
         may_look = self._clock.monotonic() - memory.looked_at >= LOOK_PERIOD_S
         urgent = []
         others = []
-        for each in cooperatively(tasks, 10 * TASKS_PER_TURN):
+        for each in cooperatively(tasks):
             check = memory.checks.get(each.task.uuid)
             is_due = check is None or check.next_at <= self._clock.monotonic()
             is_news = check is None or not check.has_lost_its_worker
@@ -187,7 +186,7 @@ class Settling(PeriodicTask):
     ) -> None:
         is_relayed = not collected.broker.kind.carries_events
         confirmed = []
-        for each in cooperatively(tasks, TASKS_PER_TURN):
+        for each in cooperatively(tasks):
             task = each.task
             check = memory.checks.setdefault(task.uuid, _Check(heard=task.heard))
             if evidence.listed.get(task.uuid) == task.worker:
@@ -205,7 +204,7 @@ class Settling(PeriodicTask):
         stored = collected.ledger.stored.keys()
         unsure += (task for task, _, _ in confirmed if task.uuid in stored)
         elsewhere = self._with_later_events(unsure, stored)
-        for task, heard, verdict in cooperatively(confirmed, TASKS_PER_TURN):
+        for task, heard, verdict in cooperatively(confirmed):
             if task.heard == heard:
                 self._enter(collected, task, verdict, is_known=task.uuid in elsewhere)
 

@@ -284,7 +284,7 @@ class TaskReports(UseCases):
                 slow |= late
                 continue
             note_late(late)
-            yield from cooperatively(page.tasks, FOUND_AT_A_TIME)
+            yield from cooperatively(page.tasks)
             if page.cursor is None:
                 return
             left -= len(page.tasks)

@@ -29,7 +29,7 @@ from cyme.features.waiting.rules import (
 )
 from cyme.features.workers.broker_plans import broker_plans
 from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
@@ -235,7 +235,7 @@ class QueueTasks(UseCases):
         ledgers = self._telemetry.collecting.ledgers().values()
         seen = workers_seen((task for each in ledgers for task in each.recents.held()), now)
         parts = []
-        for node, worker in giving_way(sorted(workers.items())):
+        for node, worker in cooperatively(sorted(workers.items())):
             behind_s = max((each.clocks.behind_s(node) for each in ledgers), key=abs, default=0.0)
             parts += parts_at_worker(
                 worker,

@@ -10,7 +10,7 @@ from typing import Final
 import gevent
 import msgspec
 
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.greenlets.threads import in_thread
@@ -84,12 +84,12 @@ class AccountFile(PeriodicTask):
 
     def save(self) -> None:
         self._record.forget(self._expiry.now() - self._kept_s)
-        for account in giving_way(list(self._record)):
+        for account in cooperatively(list(self._record)):
             account.forget_workers(self._expiry.now() - IDLE_WORKER_KEPT_S)
         changes = self._record.changes
         if changes == self._saved_changes:
             return
-        data = encoded(giving_way(list(self._record)))
+        data = encoded(cooperatively(list(self._record)))
         try:
             in_thread(lambda: replace_file(self._path, data))
         except OSError as exc:

@@ -25,7 +25,7 @@ from cyme.features.limits.use_cases import AppLimits
 from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import last_due, recurrence, run_id
 from cyme.features.tasks.accounts import AccountReports
-from cyme.greenlets.cooperation import give_way, giving_way
+from cyme.greenlets.cooperation import cooperatively, give_way
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.records import Release, Schedule
@@ -84,7 +84,7 @@ class OutcomeFactFinder(UseCases):
         undone = {app: withdrawn(each) for app, each in latest_first.items()}
         gates = {(app, it.gate) for app, each in latest_first.items() for it in each}
         instances: dict[str, str] = {}  # all names share them
-        for name, stats in giving_way(list(outcomes.by_name.items())):
+        for name, stats in cooperatively(list(outcomes.by_name.items())):
             latest = stats.latest or stats.last
             if not (latest and asked.concerns_task(asked.name_of(latest.worker), latest.queue)):
                 continue

@@ -16,7 +16,7 @@ from cyme.features.diagnosis.rules.holding import limited
 from cyme.features.diagnosis.rules.inputs import DueStep, Facts
 from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.features.diagnosis.rules.workflows import due_steps
-from cyme.greenlets.cooperation import give_way, giving_way
+from cyme.greenlets.cooperation import cooperatively, give_way
 from cyme.models.latest import Latest
 from cyme.monitoring.collector import LISTENERS_MAX
 from cyme.monitoring.queues import QueueMonitor
@@ -111,7 +111,7 @@ class ProgressFactFinder(UseCases):
         locate = cache(self._telemetry.locate)
         steps = (
             workflow_task(each, locate(each.worker_id).app, None)
-            for each in giving_way(tasks)
+            for each in cooperatively(tasks)
             if each.plan or each.root or each.parent or each.group
         )
         return tuple(due_steps(steps, now))
