@@ -70,31 +70,39 @@ class Registered(NamedTuple):
     """The tasks of a worker, by their names.
 
     Attributes:
-        limits: The rate limit of each; empty for none.
+        limits: The rate limits of those that have one.
         silent: Those that send no events.
         acks_late: Whether each is acknowledged only at its end, if the worker reports that.
     """
 
+    names: tuple[str, ...]
     limits: Mapping[str, str]
     silent: frozenset[str]
     acks_late: Mapping[str, bool]
 
 
+class TaskList(NamedTuple):
+    """The first ``TASKS_MAX`` tasks in an answer, and the number of all."""
+
+    tasks: Sequence[HeldTask] = ()
+    total: int = 0
+
+
 def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
     """Return a worker's answer from its replies, which are keyed by command."""
-    active, reserved, scheduled = (held_tasks(replies.get(each), each) for each in Holding)
+    lists = {each: task_list(replies.get(each), each) for each in Holding}
+    active, reserved, scheduled = (each or TaskList() for each in lists.values())
     registered = registered_in(replies.get("registered"))
-    limits_by_task = registered.limits if registered else {}
     stats = replies.get("stats")
     return WorkerAnswer(
         queues=queue_names(replies.get("active_queues")),
-        tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
-        reserved=len(reserved),
-        scheduled=len(scheduled) + unlisted_tasks(replies.get("scheduled")),
+        tasks=(*active.tasks, *reserved.tasks, *scheduled.tasks)[:TASKS_MAX],
+        reserved=reserved.total,
+        scheduled=scheduled.total,
         slots=number_in(stats, "autoscaler", "max") or slots(stats),
         prefetch=number_in(stats, "prefetch_count") or None,
-        registered=tuple(limits_by_task),
-        rate_limits={name: limit for name, limit in limits_by_task.items() if limit},
+        registered=registered.names if registered else (),
+        rate_limits=registered.limits if registered else {},
         visibility_timeout_s=number_in(stats, "broker", "transport_options", "visibility_timeout"),
         hides_messages_s=number_in(stats, HIDES_KEY) or None,
         missing_additions=missing_additions(stats),
@@ -103,7 +111,7 @@ def answer_of(replies: Mapping[str, object]) -> WorkerAnswer:
         disabled_additions=_disabled_additions(stats),
         own_count=own_count(stats, registered),
         eventless=_eventless(stats, registered),
-        missing=frozenset(each for each in Holding if not isinstance(replies.get(each), list)),
+        missing=frozenset(each for each in Holding if lists[each] is None),
     )
 
 
@@ -288,32 +296,40 @@ def registered_in(reply: object) -> Registered | None:
 def _registered(lines: tuple[str, ...]) -> Registered:
     tasks = [each for each in map(_REGISTERED.match, lines) if each]
     return Registered(
-        limits={each["name"]: each["limit"] or "" for each in tasks},
+        names=tuple(dict.fromkeys(each["name"] for each in tasks)),
+        limits={each["name"]: each["limit"] for each in tasks if each["limit"]},
         silent=frozenset(each["name"] for each in tasks if each["events"] in _FALSE),
         acks_late={each["name"]: each["late"] not in _FALSE for each in tasks if each["late"]},
     )
 
 
-def registered_tasks(reply: object) -> Mapping[str, str]:
-    """Return the tasks in an answer to ``registered``, each with its rate limit if it has one."""
-    registered = registered_in(reply)
-    return registered.limits if registered else {}
-
-
 def held_tasks(reply: object, holding: Holding) -> list[HeldTask]:
     """Return the tasks in an answer to ``active``, ``reserved`` or ``scheduled``."""
+    return [_held(request, holding, eta) for request, eta in _requests(reply, holding)]
+
+
+def task_list(reply: object, holding: Holding) -> TaskList | None:
+    """Read such an answer, unless that is done already. Return None if it is no list."""
+    if isinstance(reply, TaskList):
+        return reply
+    if not isinstance(reply, list):
+        return None
+    requests = _requests(reply, holding)
+    tasks = [_held(request, holding, eta) for request, eta in requests[:TASKS_MAX]]
+    # A brief answer to ``scheduled`` only counts its further tasks.
+    unlisted = (number_in(each, UNLISTED_KEY) or 0 for each in _maps(reply) if UNLISTED_KEY in each)
+    return TaskList(tasks, len(requests) + sum(unlisted))
+
+
+def _requests(reply: object, holding: Holding) -> list[tuple[Mapping[str, object], object]]:
+    """Return the description and the ETA of each task in an answer."""
     if holding is not Holding.SCHEDULED:
-        return [_held(each, holding) for each in _maps(reply)]
+        return [(each, None) for each in _maps(reply)]
     return [
-        _held(request, holding, each.get("eta"))
+        (request, each.get("eta"))
         for each in _maps(reply)
         if isinstance(request := each.get("request"), dict)
     ]
-
-
-def unlisted_tasks(reply: object) -> int:
-    """Return how many tasks a brief answer to ``scheduled`` only counts."""
-    return sum(number_in(each, UNLISTED_KEY) or 0 for each in _maps(reply) if UNLISTED_KEY in each)
 
 
 def active_tasks(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
+from functools import cached_property
 from typing import Final
 
 from msgspec import Struct, field, structs
@@ -35,7 +36,7 @@ class Failure(Struct, frozen=True):
         return cls(error.detail)
 
 
-class HeldTask(Struct, frozen=True, kw_only=True):
+class HeldTask(Struct, frozen=True, kw_only=True, gc=False):
     """A task that a worker has received and not finished, without its arguments."""
 
     uuid: str
@@ -85,7 +86,7 @@ class OwnCount(Struct, frozen=True, kw_only=True):
     outbox: OutboxReport | None = None
 
 
-class WorkerAnswer(Struct, frozen=True, kw_only=True):
+class WorkerAnswer(Struct, frozen=True, kw_only=True, dict=True):
     """A worker's report about itself and its tasks."""
 
     queues: tuple[str, ...] = ()
@@ -131,7 +132,7 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True):
             tasks.append(structs.replace(task, name=task.shadow) if is_shadowed else task)
         return (*tasks, *(each for each in by_id.values() if each.holding in self.missing))
 
-    @property
+    @cached_property
     def active(self) -> tuple[HeldTask, ...]:
         return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
 

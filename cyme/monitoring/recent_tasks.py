@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from itertools import chain
+from operator import attrgetter
 from typing import Final
 
 from msgspec import structs
@@ -155,9 +156,17 @@ class RecentTasks:
         """Return the tasks that workers have, the most recently updated last."""
         return [task for task in self._open.values() if task.kind in _HELD]
 
+    def due(self) -> list[SeenTask]:
+        """Return the ``held`` tasks except countdowns. Those may wait for days."""
+        return [
+            task
+            for task in self._open.values()
+            if task.kind is STARTED or (task.kind is RECEIVED and not task.has_eta)
+        ]
+
     def newest(self, matches: Callable[[SeenTask], bool], limit: int) -> list[SeenTask]:
         """Return at most ``limit`` matching tasks, the most recently updated first."""
-        return sorted(filter(matches, self), key=lambda task: -task.heard)[:limit]
+        return sorted(filter(matches, self), key=attrgetter("heard"), reverse=True)[:limit]
 
     def _keep(self, task: SeenTask) -> None:
         """Store a task as the most recently updated among the open or the ended tasks."""

@@ -23,15 +23,18 @@ def reserved_by_queue(
         answer: Its own answer; None if it gave none.
         seen: The tasks that it has according to its events.
     """
-    tasks = [each for each in seen if each.holding is Holding.RESERVED]
+    reserved = Holding.RESERVED
+    tasks = [each for each in seen if each.holding is reserved]
     if answer is None:
         return Counter(queue_of(each, queues) for each in tasks)
-    listed = [each for each in answer.tasks_with(tasks) if each.holding is Holding.RESERVED]
+    listed = [each for each in answer.tasks_with(tasks) if each.holding is reserved]
     counts = Counter(queue_of(each, queues) for each in listed)
     if answer.reserved > len(listed):  # the list was truncated
         counts[max(counts, key=counts.__getitem__, default=_first(queues))] += (
             answer.reserved - len(listed)
         )
+        return counts
+    if not answer.rate_limits:
         return counts
     reported_ids = {each.uuid for each in (*answer.tasks, *listed)}
     limited = (

@@ -10,9 +10,7 @@ from cyme.brokers.interfaces import Inspections
 from cyme.models.clock import Clock
 from cyme.models.inspection import Holding, WorkerAnswer
 from cyme.models.records import Broker
-from cyme.models.task_events import STARTED
 from cyme.monitoring.reserved import reserved_by_queue
-from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 
@@ -40,28 +38,33 @@ class ReservedCounter:
         self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger, *, may_ask: bool = True
     ) -> Counter[str]:
         """Return the reserved tasks by queue; ``workers`` has the queues of each node."""
-        answers = self._ask(workers, ledger) if may_ask else {}
-        seen = workers_seen(_due(ledger), self._clock.wall())
+        seen = self._seen(ledger)
+        answers = self._ask(workers, ledger, seen) if may_ask else None
+        if answers is not None:  # events have arrived meanwhile
+            seen = self._seen(ledger)
         counts: Counter[str] = Counter()
         for node, queues in workers.items():
             tasks = seen.get(node, WorkerSeen()).tasks
-            counts.update(reserved_by_queue(queues, answers.get(node), tasks))
+            counts.update(reserved_by_queue(queues, (answers or {}).get(node), tasks))
         return counts
 
     def _ask(
-        self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger
-    ) -> Mapping[str, WorkerAnswer]:
+        self,
+        workers: Mapping[str, frozenset[str]],
+        ledger: TaskLedger,
+        seen: Mapping[str, WorkerSeen],
+    ) -> Mapping[str, WorkerAnswer] | None:
+        """Return the answers of the busy workers; None if none is asked."""
         now = self._clock.monotonic()
         wall = self._clock.wall()
         self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
-        seen = workers_seen(_due(ledger), wall)
         idle = {
             each.node for each in ledger.present_workers(wall) if each.is_heard and not each.active
         }
         unasked = (idle - seen.keys()) | self._silent_until.keys()
         nodes = sorted(workers.keys() - unasked)[:WORKERS_MAX]
         if not nodes or self._inspections is None:
-            return {}
+            return None
         may_be_limited = any(
             task.holding is Holding.RESERVED for each in seen.values() for task in each.tasks
         )
@@ -71,7 +74,5 @@ class ReservedCounter:
         self._silent_until |= dict.fromkeys(set(nodes) - answers.keys(), now + SILENT_S)
         return answers
 
-
-def _due(ledger: TaskLedger) -> list[SeenTask]:
-    """Return the tasks that workers have, except countdowns. Those may wait for days."""
-    return [each for each in ledger.recents.held() if not each.has_eta or each.kind is STARTED]
+    def _seen(self, ledger: TaskLedger) -> Mapping[str, WorkerSeen]:
+        return workers_seen(ledger.recents.due(), self._clock.wall())

@@ -77,6 +77,8 @@ class WorkerClocks:
     def tasks(self, tasks: Iterable[SeenTask]) -> list[SeenTask]:
         """Return tasks with the times of this branch's clock."""
         off = {node: each.behind_s for node, each in self._samples.items() if each.behind_s}
+        if not off:
+            return list(tasks)
         return [_task(each, off[each.worker]) if each.worker in off else each for each in tasks]
 
     def answers(self, by_node: Mapping[str, WorkerAnswer]) -> dict[str, WorkerAnswer]:

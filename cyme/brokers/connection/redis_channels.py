@@ -17,11 +17,12 @@ from functools import cache, partial
 from math import inf
 from typing import Any
 
+import msgspec
 import redis
-from kombu.utils.json import loads
 
 from cyme.brokers.connection.redis_layouts import Layouts, reply_lists
 from cyme.brokers.connection.redis_pauses import PatientConnection
+from cyme.brokers.connection.serializers import json_in
 from cyme.brokers.priorities import Layout, layout_in
 from cyme.greenlets.cooperation import give_way
 
@@ -197,4 +198,12 @@ class ListReader:
         for number, message in enumerate(messages):
             if number:  # each answer of a large application takes a millisecond
                 give_way()
-            self._on_message(self._channel.Message(loads(message), channel=self._channel))
+            self._on_message(self._unpacked(message))
+
+    def _unpacked(self, data: bytes) -> Any:
+        payload = json_in(data)
+        properties = payload["properties"]
+        if properties.get("body_encoding") == "base64":  # kombu takes three times as long for it
+            payload["body"] = msgspec.convert(payload["body"], bytes)
+            del properties["body_encoding"]
+        return self._channel.Message(payload, channel=self._channel)

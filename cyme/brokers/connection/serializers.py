@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import msgspec
-from kombu.utils.json import loads, object_hook
+from kombu.utils.json import loads
 from msgspec import Struct
 
 from cyme.errors import NotSupported
@@ -54,12 +54,19 @@ def read(message: Serialized) -> object:
     try:
         if message.content_type == _FORMS["msgpack"][0]:
             return msgspec.msgpack.decode(message.body)
-        # The hook restores kombu's own types, and is called for every object.
-        hook = object_hook if b"__type__" in message.body else None
-        value = loads(message.body, object_hook=hook)
+        has_own_types = b"__type__" in message.body  # those of kombu, such as a datetime
+        value = loads(message.body) if has_own_types else json_in(message.body)
         return storable(value) if may_be_unstorable(message.body) else value
     except (TypeError, RecursionError) as exc:
         raise ValueError(str(exc)) from exc
+
+
+def json_in(data: bytes) -> Any:
+    """Read JSON as Python writes it."""
+    try:
+        return msgspec.json.decode(data)
+    except ValueError:  # msgspec refuses NaN, and half of a surrogate pair
+        return json.loads(data.decode())
 
 
 def _as_yaml(body: object) -> bytes:

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from uuid import uuid4
 
-from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots, unlisted_tasks
+from cyme.brokers.answers import QUESTIONS, held_tasks, limits, queue_names, slots, task_list
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import DROP_S, connection_to
 from cyme.brokers.connection.declarations import (
@@ -152,8 +152,8 @@ class CeleryControl:
             raise DeadlineExceeded(
                 f"The worker {node} did not report its tasks within {timeout_s:g} s."
             )
-        listed = sum(len(held_tasks(replies[each], each)) for each in Holding)
-        return listed + unlisted_tasks(replies[Holding.SCHEDULED]) or self._kept(node, timeout_s)
+        lists = filter(None, (task_list(replies[each], each) for each in Holding))
+        return sum(each.total for each in lists) or self._kept(node, timeout_s)
 
     def _kept(self, node: str, timeout_s: float) -> int:
         """Count the tasks that Celery does not list, which wait for a rate limit or a batch."""

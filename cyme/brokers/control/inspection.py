@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from math import inf
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
@@ -18,7 +19,7 @@ import redis
 from gevent.lock import BoundedSemaphore
 from kombu import Connection
 
-from cyme.brokers.answers import QUESTIONS, answer_of
+from cyme.brokers.answers import QUESTIONS, answer_of, task_list
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, temporary_connection
 from cyme.brokers.connection.latency import latency_of
@@ -51,6 +52,7 @@ from cyme.errors import BrokerUnavailable, CymeError, FailureKind
 from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import (
     Failure,
+    Holding,
     Inspection,
     RedisInfo,
     StoredResults,
@@ -95,6 +97,9 @@ class CeleryInspections:
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = questions(QUESTIONS, nodes)
+        for each in asked:
+            if each.command in tuple(Holding):  # a reply is many times as large as its tasks
+                each.read = partial(task_list, holding=Holding(each.command))
         try:
             inspection = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:

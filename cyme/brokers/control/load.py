@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from cyme.brokers.answers import (
     answer_of,
     held_tasks,
-    registered_tasks,
+    registered_in,
     tasks_begun,
 )
 from cyme.brokers.connection.serializers import Serialize
@@ -65,10 +65,8 @@ class CeleryLoadProbe(CeleryControl):
         asked = questions(names, nodes)
         self._ask(asked, timeout_s)
         if registered := next((it.answers for it in asked if it.command == "registered"), None):
-            tasks_of_workers = map(registered_tasks, cooperatively(list(registered.values())))
-            self._limited = {
-                name for each in tasks_of_workers for name, limit in each.items() if limit
-            }
+            of_workers = map(registered_in, cooperatively(list(registered.values())))
+            self._limited = {name for each in of_workers if each for name in each.limits}
         loads: dict[str, WorkerLoad] = {}
         # A solo worker answers between two tasks, mostly too late and only one command.
         for stats in (*self._earlier, asked[0]):

@@ -73,6 +73,7 @@ class PendingCommand(Struct):
         routes: The ways that lead to its nodes alone (``poll_routes``); without any, a broadcast.
         also: Commands for the same nodes that travel in this one's message (``batches``).
         batching: The nodes whose reply shows that they read ``also``.
+        read: Turns an answer into what is kept of it.
         answers: What came back, by node name.
         repeated: The answers that a later one under the same node name has replaced.
         asked_at: When it was asked (monotonic seconds).
@@ -88,6 +89,7 @@ class PendingCommand(Struct):
     is_unsent: bool = False  # because the application that serializes it is still loading
     also: Sequence[PendingCommand] | None = None
     batching: set[str] = field(default_factory=set)
+    read: Callable[[object], object] | None = None
     answers: dict[str, object] = field(default_factory=dict)
     repeated: dict[str, list[object]] = field(default_factory=dict)
     asked_at: float = field(default_factory=time.monotonic)
@@ -98,6 +100,8 @@ class PendingCommand(Struct):
 
     def add_answer(self, node: str, answer: object) -> None:
         """Keep equal lists once, because most workers name the same thousand tasks."""
+        if self.read is not None:
+            answer = self.read(answer)
         last = next(reversed(self.answers.values()), None)
         self.answers[node] = last if isinstance(answer, list) and answer == last else answer
 

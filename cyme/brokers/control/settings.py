@@ -37,9 +37,8 @@ def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
     stats = replies["stats"]
     registered = replies["registered"]
     lines = map(str, registered) if isinstance(registered, list) else ()
-    matches = filter(None, map(_REGISTERED.match, lines))
     return WorkerSettings(
-        tasks={each["name"]: _options(each["options"] or "") for each in matches},
+        tasks=_tasks(tuple(lines)),
         begun=frozenset(tasks_begun(stats)),
         has_processes=_has_time_limit(stats) is not None,
         has_time_limit=_has_time_limit(stats),
@@ -48,6 +47,12 @@ def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
         container=_container(stats),
         least_slots=number_in(stats, "autoscaler", "min"),
     )
+
+
+@lru_cache(maxsize=4)  # most workers of a fleet have the same tasks
+def _tasks(lines: tuple[str, ...]) -> Mapping[str, TaskOptions]:
+    matches = filter(None, map(_REGISTERED.match, lines))
+    return {each["name"]: _options(each["options"] or "") for each in matches}
 
 
 @lru_cache(maxsize=256)  # most tasks have the same options

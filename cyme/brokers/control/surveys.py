@@ -353,7 +353,7 @@ def _profile(
     tasks = registered_in(registered)
     return WorkerProfile(
         queues=queue_names(queues),
-        registered=tuple(tasks.limits) if tasks else (),
+        registered=tasks.names if tasks else (),
         slots=slots(stats),
         pid=pid if isinstance(pid, int) else None,
         uptime_s=float(uptime) if isinstance(uptime, int | float) else None,

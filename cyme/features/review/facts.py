@@ -30,6 +30,7 @@ from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.cooperation import cooperatively
 from cyme.models.records import Broker
 from cyme.models.task_events import STARTED
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.seen_task import SeenTask
@@ -74,14 +75,16 @@ class ReviewFactFinder(UseCases):
 
     def gather(self, asked: Asked, apps: Collection[str], *, timeout_s: float) -> ReviewFacts:
         """Return the facts of some apps on a broker."""
-        broker = self._broker_facts.gather(replace(asked, is_thorough=False), timeout_s=timeout_s)
+        question = replace(asked, is_thorough=False)
+        broker = self._broker_facts.gather(question, timeout_s=timeout_s, with_names=False)
         if broker.failure:
             return ReviewFacts(broker=broker)
         running = [each for each in broker.workers if each.runs and each.app in apps]
         asking = gevent.spawn(self._with_settings, _some_of(running))
         try:
             accounts = self._accounts(apps, broker.now)
-            stored = self._samples.stored_runs(accounts)
+            timed = [(all_run_times(each.periods), each) for each in cooperatively(accounts)]
+            stored = self._samples.stored_runs(timed)
             retried = self._samples.retried([it for it in cooperatively(accounts) if outage_of(it)])
             workers, silent = asking.get()
         finally:
@@ -92,12 +95,13 @@ class ReviewFactFinder(UseCases):
         tasks = [
             ReviewedTask(
                 account=each,
+                run_times=run_times,
                 workers=_workers_of(each, workers, runs.get((each.app, each.name), ())),
                 runs=runs.get((each.app, each.name), ()),
                 retried=retried.get((each.app, each.name), ()),
                 entry=self._entry_of(each, beats[each.app] or {}),
             )
-            for each in cooperatively(accounts)
+            for run_times, each in cooperatively(timed)
         ]
         results = None
         if is_filling(broker):
@@ -178,7 +182,7 @@ class ReviewFactFinder(UseCases):
         by_name = {(each.app, each.name): each for each in tasks}
         up = {each.id for each in ledger.present_workers(broker.now) if each.online}
         unended: Counter[_Name] = Counter()
-        for run in ledger.recents.held():
+        for run in ledger.recents.due():
             if run.kind is not STARTED or run.is_ignored or run.worker_id in up:
                 continue
             name = self._app_of(run.worker_id), run.name

@@ -14,9 +14,9 @@ from cyme.features.review.rules.mixed_queues import LONG_S
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.cooperation import cooperatively
 from cyme.models.tasks import TaskState
-from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.listing.filters import CURED, TaskFilter
+from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 
@@ -37,14 +37,17 @@ RETRIED_NAMES_MAX: Final = 5
 #: The timeout of each query, in seconds.
 QUERY_S: Final = 1.0
 
+_UNKNOWN: Final = TaskState.UNKNOWN
+_UNREPORTED: Final = frozenset({TaskState.LOST, _UNKNOWN})
+
 
 class Samples:
     def __init__(self, task_reports: TaskReports) -> None:
         self._task_reports = task_reports
 
-    def stored_runs(self, accounts: Sequence[Account]) -> list[TaskSighting]:
+    def stored_runs(self, accounts: Sequence[tuple[RunTimes, Account]]) -> list[TaskSighting]:
         """Return the rare runs that matter, which a busy broker soon drops from memory."""
-        times = ((all_run_times(each.periods), each) for each in cooperatively(accounts))
+        times = cooperatively(accounts)
         rare = [(it, each) for it, each in times if it.longer_than(LONG_S) or _has_held(each)]
         tasks: list[TaskSighting] = []
         longest_first = nlargest(NAMES_MAX, rare, key=lambda pair: pair[0].typical_s)
@@ -99,14 +102,15 @@ def run_of(task: SeenTask | TaskSighting) -> Run | None:
         return None
     ready_at = task.due_at or task.sent_at or task.received_at
     has_eta = task.due_at is not None and task.due_at != task.sent_at
+    state = task.state
     return Run(
         uuid=task.uuid,
         worker=task.worker,
         received_at=task.received_at,
         ready_at=ready_at,
         # Nothing shows how long a task has run whose end was not reported.
-        started_at=None if task.state in {TaskState.LOST, TaskState.UNKNOWN} else task.started_at,
-        ended_at=None if task.state == TaskState.UNKNOWN else task.ended_at,
+        started_at=None if state in _UNREPORTED else task.started_at,
+        ended_at=None if state == _UNKNOWN else task.ended_at,
         queue=task.queue or "",
         is_first=not (task.retries or task.parent or has_eta),
         call=f"{task.args or ''}{task.kwargs or ''}",

@@ -69,7 +69,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
         ended = [each for each in pasts if each.has_ended and each.id in explaining]
         gone = sorted(ended, key=lambda each: each.seen_at)[-GONE_MAX:]
         if self.is_large:
-            started = [each for each in self.ledger.recents.held() if each.kind is STARTED]
+            started = [each for each in self.ledger.recents.due() if each.kind is STARTED]
             by_node = workers_seen(started, self.now)
             running = [self._with_reported_tasks(it, by_node.get(it.node)) for it in running]
         pasts = sorted([*running, *gone], key=lambda each: each.id)
@@ -83,7 +83,7 @@ class WorkerDescriptions(Struct, frozen=True, kw_only=True, dict=True):
     def _unfinished(self, pasts: Sequence[WorkerPast]) -> Counter[str]:
         """Count the started tasks of each worker that has announced its shutdown."""
         leaving = {each.id for each in pasts if each.left_at is not None}
-        held = self.ledger.recents.held() if leaving else ()
+        held = self.ledger.recents.due() if leaving else ()
         started = (each for each in held if each.kind is STARTED and not each.is_ignored)
         return Counter(each.worker_id for each in started if each.worker_id in leaving)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from msgspec import Struct, field, structs
+from msgspec import Struct, structs
 
 from cyme.monitoring.accounts.polls import Poll
 
@@ -43,12 +43,12 @@ class Interval(Struct, array_like=True, gc=False):
         return overlap_s / (self.last_at - self.first_at) if overlap_s > 0 else 0.0
 
 
-class WorkerCounts(Struct, array_like=True):
+class WorkerCounts(Struct, array_like=True, gc=False):
     """The runs of one task on one worker, with one release. The latest interval is last."""
 
     worker: str
     release: int
-    intervals: list[Interval] = field(default_factory=list)
+    intervals: tuple[Interval, ...] = ()
     poll: Poll | None = None
 
     @property
@@ -63,9 +63,11 @@ class WorkerCounts(Struct, array_like=True):
         if self.intervals and 0 <= runs.last_at - self.intervals[-1].first_at < INTERVAL_S:
             self.intervals[-1].add(runs)
             return
-        self.intervals.append(runs)
+        self.intervals += (runs,)
         if len(self.intervals) > INTERVALS_MAX:
-            self.intervals[0].add(self.intervals.pop(1))
+            oldest, second, *others = self.intervals
+            oldest.add(second)
+            self.intervals = (oldest, *others)
 
     def note_retry(self, task: str, at: float, retries: int) -> None:
         self.poll = self.poll or Poll()
@@ -89,7 +91,7 @@ class WorkerCounts(Struct, array_like=True):
         earlier, later = sorted((self, other), key=lambda each: each.last_at)
         missing = [it for it in earlier.intervals if not later.overlaps(it)]
         intervals = sorted([*missing, *later.intervals], key=lambda each: each.first_at)
-        return structs.replace(later, intervals=intervals)
+        return structs.replace(later, intervals=tuple(intervals))
 
     def overlaps(self, other: Interval) -> bool:
         return any(

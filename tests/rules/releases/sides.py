@@ -10,7 +10,7 @@ NOW = 100_000.0
 
 
 def counts(worker, ago_s=0.0, **runs):
-    return WorkerCounts(worker, 0, [Interval(NOW - ago_s, NOW - ago_s, **runs)])
+    return WorkerCounts(worker, 0, (Interval(NOW - ago_s, NOW - ago_s, **runs),))
 
 
 def every(period_s, worker, from_s, to_s):

@@ -148,7 +148,7 @@ def test_a_task_blocks_its_worker_whatever_other_workers_begin():
 
 def test_the_many_runs_of_a_long_past_do_not_make_a_task_usual():
     past = counts("w1")
-    past.intervals[:] = [Interval(NOW - 86_400, NOW, ended=10_000)]
+    past.intervals = (Interval(NOW - 86_400, NOW, ended=10_000),)
     assert compared(task(old=[past])).of("w1").awaited == ()
 
 

@@ -5,6 +5,7 @@ from cyme.features.review.rules.inputs import ReviewedTask, ReviewedWorker, Revi
 from cyme.models.broker import REDIS
 from cyme.models.inspection import TaskOptions, WorkerSettings
 from cyme.monitoring.accounts.parents import Origin
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Accounts, Ending
 from cyme.monitoring.accounts.work import Work
 from cyme.monitoring.performance.runs import Series
@@ -88,7 +89,10 @@ def run(ago_s, run_s=1.0, *, wait_s=0.0, countdown_s=0.0, on="w1", **more):
 
 
 def task(past, *workers, **more):
-    return ReviewedTask(account=past.account, workers=workers or (worker(),), **more)
+    run_times = all_run_times(past.account.periods)
+    return ReviewedTask(
+        account=past.account, run_times=run_times, workers=workers or (worker(),), **more
+    )
 
 
 def facts(*tasks, workers=None, broker=None, kind=REDIS, **more):

@@ -123,17 +123,18 @@ class BrokerFactFinder(UseCases):
         subjects = names + len(asked.there.queues) + len(asked.there.consumers) + len(asked.watched)
         return CALLS_IN_SERIES * self._inspections.allowance_s(asked.broker) + SUBJECT_S * subjects
 
-    def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
+    def gather(self, asked: Asked, *, timeout_s: float, with_names: bool = True) -> Facts:
         """Return the facts for a question about a broker. Facts that come late are left out."""
         sources = Group()
+        deadline = time.monotonic() + GATHER_PART * timeout_s
         try:
-            return self._gather(asked, sources, time.monotonic() + GATHER_PART * timeout_s)
+            return self._gather(asked, sources, deadline, with_names=with_names)
         except BrokerUnavailable as exc:
             return self._without_broker(asked.broker, Failure.of(exc))
         finally:
             sources.kill(block=False)
 
-    def _gather(self, asked: Asked, sources: Group, deadline: float) -> Facts:
+    def _gather(self, asked: Asked, sources: Group, deadline: float, *, with_names: bool) -> Facts:
         began = time.monotonic()
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         instances = self._instances(asked)
@@ -190,9 +191,6 @@ class BrokerFactFinder(UseCases):
             asked, facts.queues, strays, facts.known_tasks, ledger
         )
         give_way()
-        names = self._outcome_facts.names(
-            asked, ledger.outcomes, asked.apps, ledger.clocks.tasks(ledger.recents)
-        )
         limits = [each for each in limiting.value or () if asked.includes_any(each.usage.waiting)]
         facts = replace(
             facts,
@@ -206,11 +204,13 @@ class BrokerFactFinder(UseCases):
             memory=measuring.value or {},
             awaiting=frozenset(uuid for uuid in stacks if seen.awaits_result(stacks[uuid])),
             receiving=frozenset(uuid for uuid in stacks if seen.awaits_network(stacks[uuid])),
-            names=tuple(names),
             not_run=self._outcome_facts.not_run(asked, ledger.outcomes),
             limits=tuple(limits),
         )
-        facts = self._outcome_facts.with_work(facts, self._cancelled)
+        if with_names:
+            tasks = ledger.clocks.tasks(ledger.recents)
+            names = tuple(self._outcome_facts.names(asked, ledger.outcomes, asked.apps, tasks))
+            facts = self._outcome_facts.with_work(replace(facts, names=names), self._cancelled)
         return self._event_facts.added(asked, facts, deadline)
 
     def _without_broker(self, broker: Broker, failure: Failure) -> Facts:
@@ -258,7 +258,7 @@ class BrokerFactFinder(UseCases):
         now = self._clock.wall()
         surveyed = (each for each in self._workers.surveyed() if each.node in asked.watched)
         concerned = [each for each in surveyed if asked.concerns(each.node)]
-        by_node = workers_seen([each for each in ledger.recents.held() if each.started_at], now)
+        by_node = workers_seen([each for each in ledger.recents.due() if each.started_at], now)
         return most_doubtful_first(concerned, by_node, self._queue_facts.backlogged())
 
     def _inspect(

@@ -23,8 +23,7 @@ from cyme.features.diagnosis.rules.inputs import (
     TroubledTask,
 )
 from cyme.features.diagnosis.rules.seen import in_trouble, instance_of, last_event_at
-from cyme.models.inspection import Holding
-from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEventKind
+from cyme.models.task_events import EXPIRED, RECEIVED, SUCCEEDED, TaskEventKind
 from cyme.monitoring.attempts.record import TRIES_MAX
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.monitoring.outcomes import RETRIES_MIN, Outcomes
@@ -60,34 +59,45 @@ def by_queue(
     grouped = _grouped(facts, tasks)
     runs = cache(partial(_runs_by_worker, tasks, facts.now))  # only a backlog needs them
     by_name = cache(partial(_times_by_name, grouped))
-    reserved = {
-        task.uuid
-        for worker in facts.workers
-        if worker.runs
-        for task in worker.tasks
-        if task.holding is Holding.RESERVED
-    }
+    reserved = {task.uuid for worker in facts.workers if worker.runs for task in worker.waiting}
 
     def of_queue(queue: QueueFacts) -> QueueProgress:
         facts.give_way()
         case = Case.of(facts, queue)
         own = grouped[queue.name]
+        due = _without_countdowns(own)
         depths = polled(queue.name)
         return replace(
-            _progress(facts, own, reserved),
-            pile=piles.of_queue(case, own, depths, known_s),
+            _progress(facts, due, reserved),
+            is_announced=_is_announced(own, facts.now),
+            pile=piles.of_queue(case, due, depths, known_s),
             empty_s=_empty_s(depths),
-            peak=_peak(facts, own, depths),
+            peak=_peak(facts, due, depths),
             unfallen_s=_unfallen_s(depths),
-            unreported=_newest_first(_unreported(facts, queue.name, own), facts.now),
-            use=None if _is_polled(own) else _slot_use(case, runs, known_s),
+            unreported=_newest_first(_unreported(facts, queue.name, due), facts.now),
+            use=None if _is_polled(due) else _slot_use(case, runs, known_s),
             removals=tuple(_removals(facts, own, depths, known_s)),
-            shares=_shares(own, facts.now) if queue.depth else {},
+            shares=_shares(due, facts.now) if queue.depth else {},
             moved_from=_moved_from(own, by_name(), facts.now) if queue.depth else {},
-            batch_s=_batch_s(own, depths, facts.now),
+            batch_s=_batch_s(due, depths, facts.now),
         )
 
     return {each.name: of_queue(each) for each in facts.queues}
+
+
+def _without_countdowns(tasks: Iterable[SeenTask]) -> list[SeenTask]:
+    """Leave out the tasks that only wait for their first ETA. They may be most of all."""
+    return [
+        each
+        for each in tasks
+        if not (each.has_eta and each.kind is RECEIVED)
+        or (each.retries or each.starts or each.tries or each.deaths or each.exception)
+    ]
+
+
+def _is_announced(tasks: Iterable[SeenTask], now: float) -> bool:
+    sent_at = (each.sent_at for each in tasks if RECEIPT_DELAY_S_MAX < now - each.at < LATELY_S)
+    return next(sent_at, None) is not None and None not in sent_at
 
 
 def _shares(tasks: Iterable[SeenTask], now: float) -> Mapping[str, float]:
@@ -249,11 +259,8 @@ def _progress(facts: Facts, tasks: Sequence[SeenTask], reserved: Collection[str]
         for each in tasks
         if (each.kind in _FAILED or each.exception == EXPIRED) and each.heard > last_success
     ]
-    now = facts.now
-    lately = [each for each in tasks if RECEIPT_DELAY_S_MAX < now - each.at < LATELY_S]
     in_doubt = [each for each in tasks if each.deaths or each.kind in _MAY_HAVE_DIED]
     return QueueProgress(
-        is_announced=bool(lately) and all(each.sent_at is not None for each in lately),
         ended_at=max(ends, default=None),
         reserved_at=min(receipts, default=None),
         interrupted=_newest_first(filter(_was_cut_off, in_doubt), facts.now),

@@ -19,7 +19,7 @@ from cyme.features.diagnosis.rules.inputs import (
     WorkerFacts,
 )
 from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.models.inspection import HeldTask, Holding
+from cyme.models.inspection import HeldTask
 from cyme.models.running_workers import Ability
 from cyme.monitoring.baselines import SAMPLES_MIN
 from cyme.runtime.timers import timer_s
@@ -210,10 +210,8 @@ class Case(Struct, frozen=True, dict=True):
 
     def others_wait(self, *names: str) -> bool:
         """Return whether tasks of other names wait too, or are overdue and so probably do."""
-        held = (task for each in self.running for task in each.tasks if self.came_by(task))
-        return any(
-            task.holding is Holding.RESERVED and task.name not in names for task in held
-        ) or any(
+        held = (task for each in self.running for task in each.waiting if self.came_by(task))
+        return any(task.name not in names for task in held) or any(
             each.name not in names
             and each.outcomes.arrivals >= SAMPLES_MIN
             and self.facts.age(each.outcomes.arrived_at) > each.outcomes.longest_gap_s

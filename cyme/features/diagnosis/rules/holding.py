@@ -80,9 +80,7 @@ def tasks_held(case: Case) -> Verdict:
         each for each in case.consuming if each.answer and each.has_free_slot and not each.tasks
     ]
     waiting = {
-        worker.instance: [
-            task for task in worker.tasks if task.holding is Holding.RESERVED and case.came_by(task)
-        ]
+        worker.instance: [task for task in worker.waiting if case.came_by(task)]
         for worker in case.consuming
         if worker.is_busy and _holds_for_long(case.facts, worker)
     }
@@ -129,6 +127,8 @@ def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
 
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
     """Return the tasks that wait for their rate limit. Only events show them, not the answer."""
+    if not answer.rate_limits:
+        return []
     reported = {each.uuid for each in answer.tasks}
     return [
         each

@@ -29,7 +29,6 @@ from cyme.features.diagnosis.rules.findings import (
 )
 from cyme.features.diagnosis.rules.inputs import Facts
 from cyme.features.diagnosis.rules.silence import rests_on_gap
-from cyme.models.inspection import Holding
 from cyme.values import replace
 
 
@@ -139,8 +138,7 @@ def _has_recovered(earlier: _Open, case: Case) -> bool:
             is_small = 2 * case.waiting <= case.per_minute and not backlog.has_grown(MINUTE_S)
             return is_small or backlog.is_shrinking
         case Ends.WHEN_ITS_TASKS_MOVE:
-            held = (task for worker in case.running for task in worker.tasks)
-            reserved = {task.uuid for task in held if task.holding is Holding.RESERVED}
+            reserved = {task.uuid for worker in case.running for task in worker.waiting}
             return not reserved.issuperset(earlier.finding.tasks)
     return True
 

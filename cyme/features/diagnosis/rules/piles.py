@@ -24,7 +24,7 @@ from cyme.features.diagnosis.rules.findings import ASK_AGAIN, Cause, Evidence, F
 from cyme.features.diagnosis.rules.holding import hangs
 from cyme.features.diagnosis.rules.inputs import Facts, Pile
 from cyme.features.diagnosis.rules.rule import Doubt, Note
-from cyme.models.inspection import HeldTask, Holding
+from cyme.models.inspection import HeldTask
 from cyme.monitoring.recent_tasks import ENDED_MAX
 from cyme.monitoring.seen_task import SeenTask
 from cyme.text.words import duration
@@ -64,8 +64,7 @@ def of_queue(
     """
     if case.waiting < TASKS_MIN:
         return None
-    held = (task for each in case.running for task in each.tasks)
-    reserved = {each.uuid for each in held if each.holding is Holding.RESERVED}
+    reserved = {task.uuid for each in case.running for task in each.waiting}
     at_workers = _counter(case.facts, _spans(tasks, reserved, lambda it: it.started_at))
     looks = [*polled, (0.0, case.queue.depth or 0)]
     depths = {round(age_s): depth for age_s, depth in looks}
@@ -79,9 +78,8 @@ def of_queue(
 def of_names(facts: Facts, tasks: Sequence[SeenTask], known_s: float) -> Iterator[tuple[str, Pile]]:
     """Yield the rise of the unfinished runs of each name that should not overlap so often."""
     held: defaultdict[str, list[HeldTask]] = defaultdict(list)
-    for task in (task for each in facts.workers if each.runs for task in each.tasks):
-        if task.holding is not Holding.SCHEDULED:
-            held[task.name].append(task)
+    for task in (task for each in facts.workers if each.runs for task in each.due):
+        held[task.name].append(task)
     for name, own in sorted(held.items()):
         if len(own) >= TASKS_MIN and (
             name in facts.periodic or any(hangs(facts, each, least_s=STANDSTILL_S) for each in own)
@@ -159,10 +157,10 @@ def _rise(pile: Pile, what: str) -> str:
 
 def with_schedule(facts: Facts, finding: Finding) -> Finding:
     """Add that a schedule sends the task which fills the slots, and how to keep its runs apart."""
-    held = (task for each in facts.workers if each.runs for task in each.tasks)
     if finding.cause not in _OF_SLOTS or finding.name not in facts.periodic:
         return finding
-    count = sum(it.name == finding.name and it.holding is not Holding.SCHEDULED for it in held)
+    held = (task for each in facts.workers if each.runs for task in each.due)
+    count = sum(it.name == finding.name for it in held)
     if count <= 1:
         return finding
     seen = Evidence(f"a schedule sends {finding.name}, and {count} of its runs are unfinished")

@@ -80,10 +80,10 @@ def for_watched(facts: Facts, finding: Finding) -> Finding:
         return finding
     remedy = finding.remedy
     nodes = (remedy.instances if remedy else ()) or finding.instances
-    of_app = [each for each in facts.workers if each.app == finding.app]
-    workers = [each for each in of_app if not each.model.is_supervised]
-    named = [each for each in workers if not each.names.isdisjoint(nodes)]
-    lacks = {name for it in named or workers for name in ADDITIONS.keys() - it.model.additions}
+    workers = facts.unsupervised_by_app.get(finding.app, ())
+    named = [each for each in workers if not each.names.isdisjoint(nodes)] if nodes else []
+    additions = {each.model.additions for each in named or workers}
+    lacks = {name for each in additions for name in ADDITIONS.keys() - each}
     if any(why_unlimited(finding.app, each.model) for each in named or workers):
         lacks.add("limits")
     action = remedy.action if remedy else ""

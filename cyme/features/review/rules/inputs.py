@@ -10,7 +10,7 @@ from msgspec import Struct, field
 
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.models.inspection import HeldTask, StoredResults, TaskOptions, WorkerSettings
-from cyme.monitoring.accounts.periods import Errors, all_run_times, errors_in
+from cyme.monitoring.accounts.periods import Errors, errors_in
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.performance.run_times import RunTimes
 
@@ -96,6 +96,7 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
     """The tasks of one name in one app.
 
     Attributes:
+        run_times: Those of all its runs, also of failures.
         workers: Those that run it.
         runs: A sample of its latest runs, in the order of their receipts.
         retried: Its latest tasks that an outage has made retry, the latest first.
@@ -103,6 +104,7 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
     """
 
     account: Account
+    run_times: RunTimes
     workers: Sequence[ReviewedWorker] = ()
     runs: Sequence[Run] = ()
     retried: Sequence[Retried] = ()
@@ -116,11 +118,6 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def app(self) -> str:
         return self.account.app
-
-    @cached_property
-    def run_times(self) -> RunTimes:
-        """Those of all its runs, also of failures."""
-        return all_run_times(self.account.periods)
 
     @cached_property
     def longest_s(self) -> float:
@@ -137,8 +134,9 @@ class ReviewedTask(Struct, frozen=True, kw_only=True, dict=True):
 
     def options(self) -> Iterator[tuple[ReviewedWorker, TaskOptions]]:
         """Yield how each of its workers has set it up."""
+        name = self.name
         for worker in self.workers:
-            yield worker, worker.settings.tasks[self.name]
+            yield worker, worker.settings.tasks[name]
 
     def held_by(self, worker: ReviewedWorker) -> Sequence[HeldTask]:
         return worker.tasks_by_name.get(self.account.name, ())

@@ -37,10 +37,10 @@ _FACTORY: Final = "botocore.errorfactory"
 
 def outage_of(account: Account) -> Kind | None:
     """Return the latest error of another service, if the tasks have retried enough for a burst."""
-    retries = sum(each.work.repeated - each.succeeded_at_retry for each in account.periods)
-    kinds = (each for each in account.kinds.values() if each.nature is Nature.OUTAGE)
-    retried = [each for each in kinds if each.pause_s is not None]
-    if retries < BURST_RETRIES_MIN or not retried:
+    kinds = (each for each in account.kinds.values() if each.pause_s is not None)
+    retried = [each for each in kinds if each.nature is Nature.OUTAGE]
+    retries = (each.work.repeated - each.succeeded_at_retry for each in account.periods)
+    if not retried or sum(retries) < BURST_RETRIES_MIN:
         return None
     return max(retried, key=lambda each: each.last_at)
 

@@ -24,17 +24,19 @@ LIMIT_S_MIN: Final = 20.0
 
 
 def unbounded(facts: ReviewFacts, task: ReviewedTask) -> Statement:
+    runs = task.run_times.runs
+    if runs < RUNS_MIN:
+        return Fine()
     workers = [
         worker
         for worker, options in task.options()
         if not (options.has_time_limit or worker.settings.has_time_limit)
     ]
-    runs = task.run_times.runs
-    if not workers or runs < RUNS_MIN:
+    if not workers:
         return Fine()
     usual_s = task.run_times.longest_s(without=int(UNUSUAL_PART * runs))
     far_s = max(FAR_FACTOR * usual_s, FAR_S_MIN)
-    hung_s = [each for worker in workers for each in _running_s(facts, task, worker)]
+    hung_s = [it for each in workers if each.facts.active for it in _running_s(facts, task, each)]
     hung_s = [each for each in hung_s if each >= far_s]
     if not hung_s and task.longest_s < far_s:
         return Fine()

@@ -209,6 +209,14 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
         return by_queue
 
     @cached_property
+    def unsupervised_by_app(self) -> Mapping[str, Sequence[WorkerFacts]]:
+        by_app: dict[str, list[WorkerFacts]] = {}
+        for each in self.workers:
+            if not each.model.is_supervised:
+                by_app.setdefault(each.app, []).append(each)
+        return by_app
+
+    @cached_property
     def concerned(self) -> Sequence[WorkerFacts]:
         """The workers that the question names, or whose queues it is about."""
         asked = {*self.instances, *(it.name for it in self.queues)}

@@ -94,7 +94,7 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
     def app(self) -> str:
         return self.model.app
 
-    @property
+    @cached_property
     def names(self) -> frozenset[str]:
         """The names under which its tasks were reported."""
         return self.earlier | {self.instance}
@@ -120,20 +120,31 @@ class WorkerFacts(Struct, frozen=True, kw_only=True, dict=True):
         return self.seen if self.answer is None else self.answer.tasks_with(self.seen)
 
     @cached_property
+    def due(self) -> tuple[HeldTask, ...]:
+        """Its ``tasks`` without the countdowns, which may be most of them."""
+        scheduled = Holding.SCHEDULED
+        return tuple([each for each in self.tasks if each.holding is not scheduled])
+
+    @cached_property
     def reserved_by_queue(self) -> Counter[str]:
         queues = self.queues.union(self.answer.queues if self.answer else ())
         return reserved_by_queue(queues, self.answer, self.seen)
 
     @cached_property
     def active(self) -> tuple[HeldTask, ...]:
-        return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
+        return tuple(each for each in self.due if each.holding is Holding.ACTIVE)
+
+    @cached_property
+    def waiting(self) -> tuple[HeldTask, ...]:
+        """Those of its ``tasks`` that wait for a slot."""
+        return tuple(each for each in self.due if each.holding is Holding.RESERVED)
 
     @property
     def reserved(self) -> int:
         """How many tasks it has taken that wait for a slot."""
         if self.answer is not None and Holding.RESERVED not in self.answer.missing:
             return self.answer.reserved
-        return sum(each.holding is Holding.RESERVED for each in self.tasks)
+        return len(self.waiting)
 
     @property
     def registered(self) -> tuple[str, ...]:
