@@ -8,6 +8,7 @@ from functools import lru_cache
 from math import inf
 from typing import Any, NamedTuple
 
+import msgspec
 from msgspec import structs
 
 from cyme.brokers.interfaces import Control
@@ -289,7 +290,16 @@ def _outbox(stats: object) -> OutboxReport | None:
 
 def registered_in(reply: object) -> Registered | None:
     """Read an answer to ``registered``; None if it is no list."""
-    return _registered(tuple(map(str, reply))) if isinstance(reply, list) else None
+    lines = lines_in(reply)
+    return None if lines is None else _registered(lines)
+
+
+def lines_in(reply: object) -> tuple[str, ...] | None:
+    """Return an answer that is a list of texts; None for any other."""
+    try:
+        return msgspec.convert(reply, tuple[str, ...])
+    except msgspec.ValidationError:
+        return None
 
 
 @lru_cache(maxsize=32)  # most workers of a fleet have the same tasks, and then share the names

@@ -123,8 +123,9 @@ class RecordIndex:
 
     def policies_of(self, app: str, kind: str | None = None) -> list[Policy]:
         """Return the policies of an app, or only those of one kind."""
-        policies = (self.policy(app, name) for name in sorted(self._all(Policy, app)))
-        return [each for each in policies if each is not None and kind in (None, each.kind)]
+        names = [name for name, it in self._all(Policy, app).items() if kind in (None, it.kind)]
+        policies = (self.policy(app, name) for name in sorted(names))
+        return [each for each in policies if each is not None]
 
     def policy(self, app: str, name: str) -> Policy | None:
         # An earlier Cyme deletes an app without its policies.

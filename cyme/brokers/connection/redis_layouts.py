@@ -74,6 +74,9 @@ _NO_SEPARATOR: Final = (
     "of Redis"
 )
 
+#: The fields of a ``PriorityList``.
+_ListFields = tuple[int, str, str]
+
 
 class _Queue:
     """What is known of one queue. The times are monotonic seconds."""
@@ -179,7 +182,9 @@ class Layouts:
         """Ask for the lists that the queues may have beside those that count already."""
         candidates = self._candidates(queues, own)
         filled = filled_lists(client, list(candidates))
-        lengths = {candidates[key]: it for key, it in filled.items() if isinstance(it, int)}
+        lengths = {
+            PriorityList(*candidates[key]): it for key, it in filled.items() if isinstance(it, int)
+        }
         unclear = self._judge(client, [it for it in lengths if it not in self.found(it.queue)])
         is_scanned = time.monotonic() - self._lists.whole_since < SCANNED_S
         knows_names = bool(self._separators) or is_scanned or own != Layout()
@@ -196,20 +201,22 @@ class Layouts:
             else:
                 queue.doubt = "" if knows_names else _NO_SEPARATOR
 
-    def _candidates(self, queues: Sequence[_Queue], own: Layout) -> Mapping[str, PriorityList]:
+    def _candidates(self, queues: Sequence[_Queue], own: Layout) -> Mapping[str, _ListFields]:
+        """Return the lists by their keys. Most are empty, so a ``PriorityList`` costs too much."""
         scanned: dict[str, set[PriorityList]] = defaultdict(set)
         for key in self._lists.keys if queues else ():
             if each := list_named(key.removeprefix(self._prefix)):
                 scanned[each.queue].add(each)
-        candidates: set[PriorityList] = set()
+        suffixes = [(each.name, each.step, each.separator) for each in self.possible("")]
+        candidates: dict[str, _ListFields] = {}
         for queue in queues:
-            counting = queue.read_by_workers() or {*own.lists(queue.name), *queue.found}
-            candidates |= {
-                *self.possible(queue.name),
-                *scanned[queue.name],
-                *queue.found,
-            } - counting
-        return {self._prefix + each.name: each for each in candidates}
+            name = queue.name
+            lists = {name + suffix: (step, name, separator) for suffix, step, separator in suffixes}
+            lists |= {each.name: each for each in (*scanned[name], *queue.found)}
+            for each in queue.read_by_workers() or (*own.lists(name), *queue.found):
+                lists.pop(each.name, None)
+            candidates |= {self._prefix + key: each for key, each in lists.items()}
+        return candidates
 
     def _judge(self, client: Any, lists: Sequence[PriorityList]) -> Mapping[str, str]:
         """Add the lists that are a queue's to it. Return the name of an unclear one by queue."""

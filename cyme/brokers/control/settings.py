@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from cyme.brokers.answers import number_in, tasks_begun
+from cyme.brokers.answers import lines_in, number_in, tasks_begun
 from cyme.models.inspection import Container, TaskOptions, WorkerSettings
 from cyme.worker_protocol.additions import CONTAINER_KEY
 
@@ -35,10 +35,8 @@ _KIB: Final = 1024
 def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
     """Return a worker's settings from its replies, which are keyed by command."""
     stats = replies["stats"]
-    registered = replies["registered"]
-    lines = map(str, registered) if isinstance(registered, list) else ()
     return WorkerSettings(
-        tasks=_tasks(tuple(lines)),
+        tasks=_tasks(lines_in(replies["registered"]) or ()),
         begun=frozenset(tasks_begun(stats)),
         has_processes=_has_time_limit(stats) is not None,
         has_time_limit=_has_time_limit(stats),

@@ -5,6 +5,7 @@ import pytest
 from cyme.features.review.rules.inputs import Retried
 from cyme.features.review.samples import FOLLOWERS_S, Samples, run_of
 from cyme.features.tasks.use_cases import TaskReports
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.doubles import double
@@ -18,8 +19,12 @@ def reports():
     return double(TaskReports)
 
 
+def timed(past):
+    return [(all_run_times(past.account.periods), past.account)]
+
+
 def test_the_history_is_not_searched_for_quick_tasks(reports):
-    assert Samples(reports).stored_runs([Past().runs(0.1, 5).account]) == []
+    assert Samples(reports).stored_runs(timed(Past().runs(0.1, 5))) == []
     reports.recent.assert_not_called()
 
 
@@ -27,7 +32,7 @@ def test_only_a_long_run_that_has_ended_has_followers(reports):
     ended = replace(SEEN, state="SUCCESS", at=70.0, ended_at=70.0)
     running = replace(SEEN, uuid="b", state="STARTED")
     reports.recent.side_effect = [[running, ended], [SEEN]]
-    assert Samples(reports).stored_runs([Past().runs(60, 5).account]) == [running, ended, SEEN]
+    assert Samples(reports).stored_runs(timed(Past().runs(60, 5))) == [running, ended, SEEN]
     (wanted,) = reports.recent.call_args.args
     assert (wanted.since, wanted.until) == (70.0, 70.0 + FOLLOWERS_S)
 

@@ -6,6 +6,7 @@ from cyme.features.review.rules.items import Check
 from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import Holding
 from cyme.models.task_events import handled_class_in
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.values import replace
 from tests.rules.diagnosis.builders import NOW, active
 from tests.rules.review.builders import Past, run, task, worker
@@ -62,7 +63,8 @@ def test_what_shows_no_restart_of_a_beat(sync, model):
 )
 def test_a_waiting_task_counts_only_if_it_is_a_short_one_of_the_app(account):
     mail, export = mixed(worker(), FILLING)
-    assert of(Check.SHORT_BEHIND_LONG, replace(mail, account=account), export) is True
+    mail = replace(mail, account=account, run_times=all_run_times(account.periods))
+    assert of(Check.SHORT_BEHIND_LONG, mail, export) is True
 
 
 def test_a_short_task_of_another_worker_is_not_named():
