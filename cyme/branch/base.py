@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from cyme.application.loader import ApplicationLoader
 from cyme.branch import logs
-from cyme.branch.cleanup import Cleanup
+from cyme.branch.cleanup import Cleanup, HeapTrimming
 from cyme.branch.cluster_memory import ClusterMemory, LastLife
 from cyme.branch.default_broker import DefaultBroker, choose
 from cyme.branch.directory import (
@@ -105,6 +105,7 @@ def open_base(
     if history is not None and history.directory == settings.instance_dir:  # not a second watch
         history.go_on(records, clock)
     lifetimes.run(Cleanup(records, clock))
+    lifetimes.run(HeapTrimming())
     interpreter = Interpreter(directory, worker_environment())
     lifetimes.at_end(partial(interpreter.stop, PART_STOP_TIMEOUT_S))
     if settings.watches_application:

@@ -1,4 +1,4 @@
-"""Removes surplus tombstones, and freezes long-lived objects for the garbage collector.
+"""Removes surplus tombstones, trims the heap, and freezes long-lived objects for the collector.
 
 A collection that visits thousands of records blocks the branch for a tenth of a second or more.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import gc
 import logging
 
+from cyme.branch.daemon import release_free_memory
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
@@ -16,9 +17,17 @@ from cyme.store.records import HELD_MAX, RecordStore
 logger = logging.getLogger(__name__)
 
 CLEANUP_PERIOD_S = 600.0
+TRIM_PERIOD_S = 30.0
 
 #: Freeze only after this many new records, because freezing needs a full collection first.
 SET_APART_MIN = 1_000
+
+
+class HeapTrimming(PeriodicTask):
+    """Returns freed memory to the system. The C library would keep that of each large reply."""
+
+    def __init__(self) -> None:
+        super().__init__(release_free_memory, period_s=TRIM_PERIOD_S, what="trimming the heap")
 
 
 class Cleanup(PeriodicTask):

@@ -193,7 +193,7 @@ def raise_open_files() -> int:
 
 
 def release_free_memory() -> None:
-    """Return the memory that the start has freed to the system."""
+    """Return the memory that was freed to the system."""
     with suppress(AttributeError, OSError):  # other C libraries have no such function
         ctypes.CDLL(None).malloc_trim(0)
 

@@ -120,7 +120,7 @@ class NameOutcomes(Struct):
         self.latest = task
 
 
-class WorkerRuns(Struct):
+class WorkerRuns(Struct, gc=False):
     """The latest run times of a name in one process of a worker, the newest last."""
 
     worker_id: str

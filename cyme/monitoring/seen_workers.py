@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from cyme.models.inspection import HeldTask, Holding
-from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class
+from cyme.models.task_events import RECEIVED, REFUSALS, UNKNOWN, TaskEventKind, exception_class
 from cyme.monitoring.seen_task import SeenTask
 
 _LATELY_S: Final = 60.0
@@ -65,12 +65,11 @@ def workers_seen(
 
 
 def _holding(task: SeenTask) -> Holding:
-    holding = _HELD[task.kind]
-    return Holding.SCHEDULED if holding is Holding.RESERVED and task.has_eta else holding
+    return Holding.SCHEDULED if task.has_eta and task.kind is RECEIVED else _HELD[task.kind]
 
 
 def _was_done(task: SeenTask) -> bool:
-    is_reported = task.ended_at is not None and task.kind is not TaskEventKind.UNKNOWN
+    is_reported = task.ended_at is not None and task.kind is not UNKNOWN
     return is_reported and exception_class(task.exception) not in REFUSALS
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
+from io import BytesIO
 from typing import Final, NamedTuple
 
 from cyme.api.metering.table import Metric, MetricKind
@@ -37,12 +38,14 @@ def exposition(families: Iterable[Family], accept: str, *, with_process: bool) -
     prometheus = late_import("prometheus_client")
     encode, content_type = prometheus.exposition.choose_encoder(accept)
     is_open_metrics = content_type.startswith(_OPEN_METRICS)
-    parts = [part.encode() for each in families for part in _parts(each, is_open_metrics)]
+    body = BytesIO()
+    for family in families:
+        body.writelines(map(str.encode, _parts(family, is_open_metrics)))
     registry = prometheus.CollectorRegistry(auto_describe=False)
     if with_process:
         prometheus.ProcessCollector(registry=registry)
-    parts.append(encode(registry))  # it ends with the last line that OpenMetrics needs
-    return b"".join(parts), content_type
+    body.write(encode(registry))  # it ends with the last line that OpenMetrics needs
+    return body.getvalue(), content_type
 
 
 def _parts(family: Family, is_open_metrics: bool) -> Iterator[str]:
@@ -51,8 +54,9 @@ def _parts(family: Family, is_open_metrics: bool) -> Iterator[str]:
     yield f"# HELP {name} {metric.help}\n# TYPE {name} {metric.kind}\n"
     by_name = sorted((label, at) for at, label in enumerate(metric.labels))
     bound_at = sum(label < _BOUND for label in metric.labels)
+    label = cache(_label)  # most values are in many rows
     for values, figure in cooperatively(family.rows):
-        labels = [f'{it}="{_escaped(values[at])}"' for it, at in by_name if at < len(values)]
+        labels = [label(it, values[at]) for it, at in by_name if at < len(values)]
         if isinstance(figure, Histogram):
             assert metric.kind is MetricKind.HISTOGRAM
             yield _histogram(metric.name, labels, bound_at, figure)
@@ -81,8 +85,9 @@ def _braced(labels: Sequence[str]) -> str:
     return "{" + ",".join(labels) + "}" if labels else ""
 
 
-def _escaped(value: object) -> str:
-    return str(value).replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
+def _label(name: str, value: object) -> str:
+    escaped = str(value).replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
+    return f'{name}="{escaped}"'
 
 
 def _number(value: float) -> str:

@@ -18,15 +18,17 @@ def last_arrival_at(record: Account) -> float:
 
 
 class Arrivals(Struct, frozen=True):
-    """The periods that have arrivals, and the number of arrivals up to the end of each."""
+    """The periods that have arrivals, their starts, and the arrivals up to the end of each."""
 
     periods: Sequence[Period]
+    starts: Sequence[float]
     totals: Sequence[int]
 
     @classmethod
     def of(cls, record: Account) -> Arrivals:
         periods = [each for each in record.periods if each.work.arrived]
-        return cls(periods, list(accumulate(each.work.arrived for each in periods)))
+        totals = accumulate([each.work.arrived for each in periods])
+        return cls(periods, [each.first_at for each in periods], list(totals))
 
     @property
     def first_at(self) -> float:
@@ -43,7 +45,7 @@ class Arrivals(Struct, frozen=True):
     def longest_gap_s(self, since: float) -> float:
         """Return the longest gap that has ended since some time. Joined periods hide short ones."""
         pairs = pairwise(self.periods)
-        gaps_s = (later.first_at - it.last_at for it, later in pairs if later.first_at >= since)
+        gaps_s = [later.first_at - it.last_at for it, later in pairs if later.first_at >= since]
         return max(gaps_s, default=0.0)
 
     def per_s(self, first_at: float, last_at: float) -> float:
@@ -53,9 +55,11 @@ class Arrivals(Struct, frozen=True):
         return self._until(last_at) - self._until(first_at)
 
     def _until(self, moment: float) -> float:
-        position = bisect_right(self.periods, moment, key=lambda each: each.first_at) - 1
+        position = bisect_right(self.starts, moment) - 1
         if position < 0:
             return 0.0
         period = self.periods[position]
-        later_part = max(0.0, period.last_at - moment) / max(1.0, period.last_at - period.first_at)
+        if moment >= period.last_at:
+            return self.totals[position]
+        later_part = (period.last_at - moment) / max(1.0, period.last_at - period.first_at)
         return self.totals[position] - later_part * period.work.arrived

@@ -75,7 +75,7 @@ class Ending(Struct, frozen=True, gc=False):
     handled_class: str = ""
 
 
-class Kind(Struct, array_like=True):
+class Kind(Struct, array_like=True, gc=False):
     """A kind of error of one task name.
 
     Attributes:

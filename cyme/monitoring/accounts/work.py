@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
+from functools import cache
 from itertools import zip_longest
-from typing import Final
+from typing import Any, Final
 
 from msgspec import Struct, field
 
@@ -50,6 +51,12 @@ class Sends(Struct, array_like=True, frozen=True, gc=False):
         return Sends(self.tasks + other.tasks, tuple(map(sum, pairs)))
 
 
+@cache
+def _nothing() -> Mapping[Any, Any]:
+    """Return the empty mapping that most periods share. A change replaces it."""
+    return {}
+
+
 class Work(Struct, array_like=True, gc=False):
     """A record of Cyme 0.5 has none of these counts. So a rate divides them by each other only.
 
@@ -74,8 +81,8 @@ class Work(Struct, array_like=True, gc=False):
     weighed: int = 0
     grown: int = 0
     kept_bytes: int = 0
-    sent: dict[str, Sends] = field(default_factory=dict)
-    other_durations: dict[int, int] = field(default_factory=dict)
+    sent: Mapping[str, Sends] = field(default_factory=_nothing)
+    other_durations: Mapping[int, int] = field(default_factory=_nothing)
     repeated: int = 0
     durations_offset: float = 0.0
 
@@ -105,11 +112,12 @@ class Work(Struct, array_like=True, gc=False):
             self.kept_bytes += kept_bytes
 
     def count_other_run(self, run_s: float) -> None:
-        count_run(self.other_durations, run_s)
+        self.other_durations = buckets = dict(self.other_durations)
+        count_run(buckets, run_s)
 
     def count_sends(self, name: str, sends: Sends) -> None:
         if name in self.sent or len(self.sent) < SENT_NAMES_MAX:
-            self.sent[name] = self.sent.get(name, Sends()) + sends
+            self.sent = {**self.sent, name: self.sent.get(name, Sends()) + sends}
 
     def add(self, other: Work) -> None:
         self.arrived += other.arrived
@@ -125,7 +133,8 @@ class Work(Struct, array_like=True, gc=False):
         self.durations_offset += other.durations_offset
         add_buckets(self.durations, other.durations)
         if other.other_durations:
-            add_buckets(self.other_durations, other.other_durations)
+            self.other_durations = buckets = dict(self.other_durations)
+            add_buckets(buckets, other.other_durations)
         for name, sends in other.sent.items():
             self.count_sends(name, sends)
 

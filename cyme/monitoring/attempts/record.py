@@ -319,7 +319,8 @@ def take_step(record: TaskRecord, event: TaskEvent) -> bool:
     """Take an event if it is plainly the next step of the present attempt; else return False."""
     kind = event.kind
     if kind is SENT or kind is RECEIVED:
-        if event.retries or event.has_eta or event.eta or record.retries:
+        is_countdown = kind is RECEIVED and event.has_eta and event.eta and record.sent_at is None
+        if event.retries or record.retries or ((event.has_eta or event.eta) and not is_countdown):
             return False
         if record.name and event.name and record.name != event.name:
             return False
@@ -370,7 +371,8 @@ def _take_receipt(record: TaskRecord, event: TaskEvent) -> bool:
         return False
     _take_call(record, event)
     _take_last(record, event)
-    record.has_eta = False
+    record.has_eta = event.has_eta
+    record.due_at = event.eta or record.due_at
     record.received_at = event.at
     record.deliveries = 1
     return True

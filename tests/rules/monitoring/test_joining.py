@@ -1,11 +1,14 @@
 """Each event, sending and notice of a task goes to the attempt that it belongs to."""
 
+from itertools import permutations
+
 import pytest
+from msgspec import structs
 
 from cyme.models.task_events import SENT
 from cyme.monitoring.attempts.heard import Notice, Topic
 from cyme.monitoring.attempts.joining import attempts_of
-from cyme.monitoring.attempts.record import take_step
+from cyme.monitoring.attempts.record import record_of, take_step
 from cyme.monitoring.seen_task import HEARD_ATTEMPTS_MAX, NOTICES_MAX, SeenTask
 from tests.rules.monitoring.test_attempts import begin, event
 
@@ -118,3 +121,25 @@ def test_a_stored_attempt_is_stored_again_when_its_receipt_arrives_late():
     receipt = event("received", 1)
     [attempt] = after(event("failed", 2), receipt).changed_attempts(receipt)
     assert attempt.state == "FAILURE"
+
+
+_AFTER_COUNTDOWN = (
+    event("sent", 0, eta=50.0, has_eta=True),
+    event("received", 9, "b", eta=50.0, has_eta=True),
+    event("started", 51),
+    event("retried", 52),
+    event("received", 53, retries=1),
+    event("succeeded", 54),
+    event("revoked", 20),
+)
+
+
+def test_a_countdown_keeps_no_event_and_has_the_record_of_its_events():
+    receipt = event("received", 1, name="remind", eta=50.0, has_eta=True)
+    assert after(receipt).events == ()
+    for count in range(4):
+        for later in permutations(_AFTER_COUNTDOWN, count):
+            events = receipt, *later
+            expected = structs.asdict(record_of(events, attempts_of(events)))
+            task = after(*events)
+            assert {name: getattr(task, name) for name in expected} == expected

@@ -276,13 +276,14 @@ def _runs_by_name(
 ) -> dict[str, list[RunsOnWorker]]:
     """Return the run times on each worker that has lately ended a task of a name."""
     runs: dict[str, list[RunsOnWorker]] = {}
+    queue_of = cache(asked.queue_of)
     for (name, queue, node), each in outcomes.by_worker.items():
         if now - each.at < RUNS_S:
             where = locate(each.worker_id)
             on_worker = RunsOnWorker(
                 worker=where.instance or node,
                 app=where.app or "",
-                queue=asked.queue_of(node, queue),
+                queue=queue_of(node, queue),
                 runs_s=tuple(each.runs_s),
                 at=each.at,
             )

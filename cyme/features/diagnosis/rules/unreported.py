@@ -170,12 +170,13 @@ def _surplus_since(case: Case, name: NameFacts, absent_rate: float) -> int:
     middle = later[max((len(later) - 1) // 2, len(later) - SURVEYS_MAX)]
     least = max(_rate(name) / ALIKE, ALIKE * _surplus_rate(*earlier[-2:]))
     rates = _surplus_rate(earlier[-1], middle), _surplus_rate(middle, later[-1])
+    surplus = later[-1].surplus - earlier[-1].surplus
+    if surplus < TASKS_MIN or not all(least < each < ALIKE * absent_rate for each in rates):
+        return 0
     # A new worker sends no task events at first.
     running = (each for each in facts.workers if each.runs)
     is_heard = all(it.is_heard and it.state_s - SETTLED_S > facts.age(middle.at) for it in running)
-    surplus = later[-1].surplus - earlier[-1].surplus
-    is_alike = all(least < each < ALIKE * absent_rate for each in rates)
-    return surplus if is_heard and is_alike and surplus >= TASKS_MIN else 0
+    return surplus if is_heard else 0
 
 
 def _surplus_rate(earlier: Deliveries, later: Deliveries) -> float:

@@ -242,4 +242,4 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
 
     def age(self, moment: float | None) -> float:
         """Return the seconds since a moment. Never negative, although clocks differ a little."""
-        return 0.0 if moment is None else max(0.0, self.now - moment)
+        return 0.0 if moment is None or moment >= self.now else self.now - moment

@@ -79,7 +79,7 @@ class UnrunTask(TroubledTask, frozen=True, kw_only=True):
     app: str = ""
 
 
-class RunsOnWorker(Struct, frozen=True, kw_only=True):
+class RunsOnWorker(Struct, frozen=True, kw_only=True, gc=False):
     """The latest run times of a name on a worker; ``app`` is empty if it is unmanaged."""
 
     worker: str
