@@ -70,6 +70,7 @@ def nature_of(exception: str) -> Nature:
     return Nature.UNKNOWN
 
 
+@lru_cache(maxsize=4096)  # many kinds share the text
 def without_line(place: str) -> str:
     """Return ``tasks.py in charge`` for ``tasks.py:42 in charge``."""
     return _LINE.sub("", place)
@@ -77,5 +78,9 @@ def without_line(place: str) -> str:
 
 def kind_id(exception: str, place: str, statement: str) -> str:
     """Return the id of a kind. The statement distinguishes the errors of one function."""
-    key = "\n".join((exception_class(exception), without_line(place), statement))
+    return _id_of("\n".join((exception_class(exception), without_line(place), statement)))
+
+
+@lru_cache(maxsize=4096)  # many periods share the text
+def _id_of(key: str) -> str:
     return blake2b(key.encode("utf-8", "replace"), digest_size=_ID_BYTES).hexdigest()

@@ -16,9 +16,9 @@ from typing import Final, Protocol
 
 from cyme.monitoring.accounts.periods import Period, size_of
 
-#: The bounds for all names. A period or a part takes about 650 bytes, and the counts of a worker
+#: The bounds for all names. A period or a part takes 350 to 900 bytes, and the counts of a worker
 #: 450 to 1,600.
-ALL_PERIODS_MAX: Final = 80_000
+ALL_PERIODS_MAX: Final = 60_000
 ALL_WORKER_COUNTS_MAX: Final = 40_000
 
 #: The accounts are measured after this many changes. A task makes two.

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
-from cyme.monitoring.performance.run_times import RunTimes, add_buckets, count_run
+from cyme.monitoring.performance.run_times import RunTimes, add_buckets, bucket_of
 
 #: A task is *held* if its ETA is at least this many seconds after its arrival.
 HELD_S: Final = 60.0
@@ -53,12 +53,26 @@ class Sends(Struct, array_like=True, frozen=True, gc=False):
 
 @cache
 def _nothing() -> Mapping[Any, Any]:
-    """Return the empty mapping that most periods share. A change replaces it."""
     return {}
+
+
+@cache
+def _one_run(bucket: int) -> Mapping[int, int]:
+    return {bucket: 1}
+
+
+def _together(buckets: Mapping[int, int], others: Mapping[int, int]) -> Mapping[int, int]:
+    if not (buckets and others):
+        return buckets or others
+    both = dict(buckets)
+    add_buckets(both, others)
+    return both
 
 
 class Work(Struct, array_like=True, gc=False):
     """A record of Cyme 0.5 has none of these counts. So a rate divides them by each other only.
+
+    Most periods of a wide fleet have one run, so they share their mappings. A change replaces one.
 
     Attributes:
         arrived: The tasks that reached a worker. A retry or a redelivery does not count again.
@@ -77,7 +91,7 @@ class Work(Struct, array_like=True, gc=False):
     expired: int = 0
     ignored: int = 0
     done: int = 0
-    durations: dict[int, int] = field(default_factory=dict)
+    durations: Mapping[int, int] = field(default_factory=_nothing)
     weighed: int = 0
     grown: int = 0
     kept_bytes: int = 0
@@ -89,7 +103,7 @@ class Work(Struct, array_like=True, gc=False):
     @property
     def run_times(self) -> RunTimes:
         """Those of the successes."""
-        return RunTimes(self.durations, self.durations_offset)
+        return RunTimes(dict(self.durations), self.durations_offset)
 
     @property
     def discarded(self) -> int:
@@ -105,15 +119,17 @@ class Work(Struct, array_like=True, gc=False):
     def count_success(self, run_s: float | None, kept_bytes: int | None) -> None:
         self.done += 1
         if run_s is not None:
-            self.durations_offset += count_run(self.durations, run_s)
+            bucket, offset = bucket_of(run_s)
+            self.durations = _together(self.durations, _one_run(bucket))
+            self.durations_offset += offset
         if kept_bytes is not None:
             self.weighed += 1
             self.grown += kept_bytes >= GROWTH_BYTES_MIN
             self.kept_bytes += kept_bytes
 
     def count_other_run(self, run_s: float) -> None:
-        self.other_durations = buckets = dict(self.other_durations)
-        count_run(buckets, run_s)
+        bucket, _ = bucket_of(run_s)
+        self.other_durations = _together(self.other_durations, _one_run(bucket))
 
     def count_sends(self, name: str, sends: Sends) -> None:
         if name in self.sent or len(self.sent) < SENT_NAMES_MAX:
@@ -131,10 +147,9 @@ class Work(Struct, array_like=True, gc=False):
         self.kept_bytes += other.kept_bytes
         self.repeated += other.repeated
         self.durations_offset += other.durations_offset
-        add_buckets(self.durations, other.durations)
+        self.durations = _together(self.durations, other.durations)
         if other.other_durations:
-            self.other_durations = buckets = dict(self.other_durations)
-            add_buckets(buckets, other.other_durations)
+            self.other_durations = _together(self.other_durations, other.other_durations)
         for name, sends in other.sent.items():
             self.count_sends(name, sends)
 

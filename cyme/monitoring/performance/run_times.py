@@ -66,12 +66,11 @@ def seconds_at(place: float) -> float:
     return exp2(place / BUCKETS_PER_DOUBLING)
 
 
-def count_run(buckets: dict[int, int], run_s: float, runs: int = 1) -> float:
-    """Add runs to a histogram, and return what to add to its ``offset``."""
+def bucket_of(run_s: float) -> tuple[int, float]:
+    """Return the bucket of a run, and what it adds to the ``offset`` of a histogram."""
     place = place_of(run_s)
     bucket = floor(place)
-    buckets[bucket] = buckets.get(bucket, 0) + runs
-    return runs * (place - bucket - 0.5)
+    return bucket, place - bucket - 0.5
 
 
 def add_buckets(buckets: dict[int, int], others: Mapping[int, int]) -> None:
@@ -101,7 +100,9 @@ class RunTimes(Struct):
         return times
 
     def count(self, run_s: float, runs: int = 1) -> None:
-        self.offset += count_run(self.buckets, run_s, runs)
+        bucket, offset = bucket_of(run_s)
+        self.buckets[bucket] = self.buckets.get(bucket, 0) + runs
+        self.offset += runs * offset
 
     @property
     def runs(self) -> int:
