@@ -166,7 +166,7 @@ class TaskArea:
         self.schedule_runs = ScheduleRuns(
             context, core.feed, reporting.running_tasks, reports, telemetry
         )
-        self.periodic_tasks = PeriodicTasks(context, reports, reporting.task_charts)
+        self.periodic_tasks = PeriodicTasks(context, reports, reporting.performance)
         self.beat_schedules = BeatSchedules(
             context, applications, self.schedules, gateway, parts.machine, reports
         )

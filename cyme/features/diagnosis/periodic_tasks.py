@@ -8,7 +8,7 @@ where the application's ``beat_schedule`` leaves room for a task.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence, Set
-from itertools import groupby
+from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final
 
@@ -16,13 +16,12 @@ from msgspec import Struct
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.features.diagnosis.rules.timed import TASKS_MIN, even_gap_s
+from cyme.features.performance.use_cases import PerformanceReports
 from cyme.features.schedules.rules.timetable import is_run_id
-from cyme.features.tasks.charts import TaskCharts
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.cooperation import cooperatively
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.listing.merging import PAGE_MAX
-from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
@@ -32,6 +31,9 @@ NAMES_MAX: Final = 200
 
 #: So many of a name's latest tasks are read, because an outage makes the very latest uneven.
 TASKS_MAX: Final = 30
+
+#: So many names are searched together. Each page of a search visits the index of all of them.
+NAMES_AT_A_TIME: Final = 50
 
 #: A task is late after this many of its intervals without an event.
 LATE_PERIODS: Final = 2
@@ -57,19 +59,18 @@ class PeriodicTask(Struct, frozen=True, kw_only=True):
 
 class PeriodicTasks(UseCases):
     def __init__(
-        self, context: Context, task_reports: TaskReports, task_charts: TaskCharts
+        self, context: Context, task_reports: TaskReports, performance: PerformanceReports
     ) -> None:
         super().__init__(context)
         self._task_reports = task_reports
-        self._task_charts = task_charts
+        self._performance = performance
 
     def all(self, *, timeout_s: float) -> list[PeriodicTask]:
         """Return the periodic tasks that no schedule of Cyme sends, by app and name."""
         deadline = self._deadlines.after(timeout_s)
         declared = self._declared()
-        figures = sorted(self._task_charts.names(ChartFilter(hours=HOURS)), key=lambda it: it.ended)
-        names = ((each.app, each.name) for each in figures if each.name)
-        seen = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
+        names = (each for each in self._performance.rarest_first(HOURS) if each.name)
+        seen: list[_Name] = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
         found = []
         for (app, name), tasks in self._latest({*declared, *seen}, deadline):
             if every_s := declared.get((app, name)) or period_of(tasks):
@@ -90,8 +91,10 @@ class PeriodicTasks(UseCases):
     def _latest(self, names: Set[_Name], deadline: float) -> Iterator[tuple[_Name, _Tasks]]:
         """Yield the latest tasks of some names, by app and name."""
         for app, own in groupby(sorted(names), key=itemgetter(0)):
-            tasks = self._latest_of_app(app, [name for _, name in own], deadline)
-            yield from (((app, name), each) for name, each in cooperatively(tasks.items()))
+            rest = (name for _, name in own)
+            while some := list(islice(rest, NAMES_AT_A_TIME)):
+                tasks = self._latest_of_app(app, some, deadline)
+                yield from (((app, name), each) for name, each in cooperatively(tasks.items()))
 
     def _latest_of_app(self, app: str, names: Sequence[str], deadline: float) -> dict[str, _Tasks]:
         """Read the names together, because a search costs as much as a hundred of its rows."""

@@ -98,6 +98,11 @@ class PerformanceReports(UseCases):
         names = self._ranked(selection, hours, by, missing)
         return Ranking(since=selection.since, names=names, missing=sorted(missing))
 
+    def rarest_first(self, hours: int) -> list[TaskName]:
+        """Return the names that have run in the last hours."""
+        totals = self._totals(Selection(since=spans.start_of(hours, self._clock.wall())), set())
+        return sorted(totals, key=lambda name: (totals[name].runs, name))
+
     def regressions(self, app: str | None = None) -> tuple[list[Regression], list[BranchId]]:
         """Return what the present releases have made slower or larger, and the missing branches."""
         missing: set[BranchId] = set()
