@@ -1,12 +1,15 @@
 """The replies of workers are read as far as they make sense."""
 
+from math import inf
+
 import pytest
 
 from cyme.brokers import answers
+from cyme.brokers.connection.serializers import Serialized, read
 from cyme.brokers.interfaces import Control
-from cyme.models.inspection import Holding, OutboxReport, OwnCount, WorkerAnswer
+from cyme.models.inspection import TASKS_MAX, Holding, OutboxReport, OwnCount, WorkerAnswer
 from cyme.worker_protocol.additions import DISABLED_KEY, MISSING_KEY, WORKER_DIRECT
-from cyme.worker_protocol.commands import PAUSED_KEY, ROUTE_KEY
+from cyme.worker_protocol.commands import PAUSED_KEY, ROUTE_KEY, UNLISTED_KEY
 from cyme.worker_protocol.outbox import OUTBOX_KEY
 from tests.doubles import double
 
@@ -140,3 +143,16 @@ def test_a_held_task_has_its_real_name_and_its_shadow_name():
     ]
     names = [(each.name, each.shadow) for each in answers.held_tasks(reply, Holding.ACTIVE)]
     assert names == [("mail", "for ann"), ("mail", ""), ("mail", "")]
+
+
+def test_a_long_list_keeps_its_first_tasks_and_counts_all():
+    reply = [{"eta": None, "request": {"id": f"u{n}"}} for n in range(TASKS_MAX + 5)]
+    listed = answers.task_list([*reply, {UNLISTED_KEY: 7}], Holding.SCHEDULED)
+    answer = answers.answer_of({"scheduled": listed})
+    assert (len(listed.tasks), answer.tasks[0].uuid) == (TASKS_MAX, "u0")
+    assert answer.scheduled == TASKS_MAX + 12
+
+
+def test_a_reply_may_have_what_only_python_writes_into_json():
+    reply = Serialized(rb'{"load": Infinity, "name": "a\ud800"}', "application/json", "utf-8")
+    assert read(reply) == {"load": inf, "name": "a\N{REPLACEMENT CHARACTER}"}

@@ -28,13 +28,13 @@ def shop(town):  # noqa: F811
     return town
 
 
-def hear(shop, runtime_s, *, node="w1@b1", pid=1, times=6, after_s=0):
+def hear(shop, runtime_s, *, node="w1@b1", pid=1, times=6, after_s=0, name="export"):
     listening, _ = collector(shop)
     for uuid in (f"u{next(NUMBERS)}" for _ in range(times)):
         worker = {"node": node, "pid": pid}
         listening.listeners.deliver(
             BROKER,
-            task_event("received", uuid, after_s, name="export", queue="q", **worker),
+            task_event("received", uuid, after_s, name=name, queue="q", **worker),
             task_event(
                 "succeeded", uuid, after_s + 1, runtime_s=runtime_s, usage=Usage(0.01), **worker
             ),
@@ -64,6 +64,15 @@ def test_the_parts_of_all_leaders_add_up_and_a_silent_one_is_named(shop):
     assert (ranking.names[0].totals.runs, ranking.missing) == (6, [first.records.branch_id])
     with pytest.raises(NotFound, match="no answer"):
         asked.service.performance.of_name("exprot", 1)
+
+
+def test_the_rarest_name_comes_first_however_long_it_runs(shop):
+    hear(shop, 9.0)
+    hear(shop, 0.1, times=2, name="sweep")
+    assert shop["b2"].service.performance.rarest_first(24) == [
+        ("shop", "sweep"),
+        ("shop", "export"),
+    ]
 
 
 def test_an_earlier_worker_counts_for_the_earlier_release_while_it_finishes(shop):

@@ -69,8 +69,8 @@ class PeriodicTasks(UseCases):
         """Return the periodic tasks that no schedule of Cyme sends, by app and name."""
         deadline = self._deadlines.after(timeout_s)
         declared = self._declared()
-        names = (each for each in self._performance.rarest_first(HOURS) if each.name)
-        seen: list[_Name] = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
+        names = ((it.app, it.name) for it in self._performance.rarest_first(HOURS) if it.name)
+        seen = [each for each in names if self._may_be_periodic(*each)][:NAMES_MAX]
         found = []
         for (app, name), tasks in self._latest({*declared, *seen}, deadline):
             if every_s := declared.get((app, name)) or period_of(tasks):

@@ -9,6 +9,7 @@ from cyme.features.diagnosis.periodic_tasks import PeriodicTasks, period_of
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.models.application import Application
 from cyme.models.records import Broker
+from cyme.monitoring.performance.ranking import TaskName
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import spy, stub
@@ -180,22 +181,22 @@ class Pages:
         return SimpleNamespace(tasks=[each for _, each in page], cursor=cursor)
 
 
+def having_run(names):
+    return SimpleNamespace(rarest_first=lambda _hours: [TaskName("shop", each) for each in names])
+
+
 def test_a_few_searches_find_rare_periodic_tasks_behind_a_busy_one(shop):
     moments = {f"job{n:02}": EVEN for n in range(50)} | {"busy": range(1000, 9000)}
     reports = Pages(moments)
-    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in moments]
-    charts = SimpleNamespace(names=lambda _wanted: figures)
-    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    found = PeriodicTasks(shop.context, reports, having_run(moments)).all(timeout_s=5.0)
     assert [(each.name, each.every_s) for each in found] == [(f"job{n:02}", 60) for n in range(50)]
     assert {each.last.received_at for each in found} == {EVEN[-1]}
-    assert reports.searches == 2
+    assert reports.searches == 3
 
 
 def test_tasks_without_a_name_are_not_looked_at_for_a_period(shop):
-    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("", "sync")]
     reports = Pages(dict.fromkeys(("", "sync", "mail", "sweep", "weekly"), EVEN))
-    charts = SimpleNamespace(names=lambda _wanted: figures)
-    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    found = PeriodicTasks(shop.context, reports, having_run(("", "sync"))).all(timeout_s=5.0)
     assert [each.name for each in found] == ["sync"]
 
 
@@ -209,8 +210,6 @@ def test_steady_traffic_is_not_periodic_beside_a_whole_beat_schedule(shop, is_wh
         is_beat_schedule_whole=is_whole,
     )
     shop.has_application(application)
-    figures = [SimpleNamespace(app="shop", name=name, ended=6) for name in ("mail", "weekly")]
     reports = Pages(dict.fromkeys(("", "sync", "mail", "sweep", "weekly"), EVEN))
-    charts = SimpleNamespace(names=lambda _wanted: figures)
-    found = PeriodicTasks(shop.context, reports, charts).all(timeout_s=5.0)
+    found = PeriodicTasks(shop.context, reports, having_run(("mail", "weekly"))).all(timeout_s=5.0)
     assert [each.name for each in found] == names

@@ -114,3 +114,14 @@ def test_the_memory_of_a_run_that_had_its_process_to_itself_counts():
     shop.report("succeeded", "t1", name="order", kept_alone_bytes=2**20)
     shop.report("succeeded", "t2", name="order")
     assert (shop.work("order").weighed, shop.work("order").kept_bytes) == (1, 2**20)
+
+
+def test_periods_with_one_run_share_a_histogram_until_one_of_them_changes():
+    one, other, whole = Work(), Work(), Work()
+    one.count_success(0.1, None)
+    other.count_success(0.1, None)
+    whole.add(one)
+    assert one.durations is other.durations is whole.durations
+    whole.add(other)
+    other.count_success(9.0, None)
+    assert [each.run_times.runs for each in (one, other, whole, Work())] == [1, 2, 2, 0]
