@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from math import inf
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
@@ -18,7 +19,7 @@ import redis
 from gevent.lock import BoundedSemaphore
 from kombu import Connection
 
-from cyme.brokers.answers import QUESTIONS, answer_of
+from cyme.brokers.answers import QUESTIONS, answer_of, task_list
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, temporary_connection
 from cyme.brokers.connection.latency import latency_of
@@ -48,9 +49,10 @@ from cyme.brokers.control.stored_results import stored_results
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import delivered_ids, unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import (
     Failure,
+    Holding,
     Inspection,
     RedisInfo,
     StoredResults,
@@ -95,6 +97,9 @@ class CeleryInspections:
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = questions(QUESTIONS, nodes)
+        for each in asked:
+            if each.command in tuple(Holding):  # a reply is many times as large as its tasks
+                each.read = partial(task_list, holding=Holding(each.command))
         try:
             inspection = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
@@ -132,7 +137,7 @@ class CeleryInspections:
         with suppress(CymeError):
             self._ask(broker, asked, None, timeout_s)
         by_node = complete_replies(asked)
-        return {node: settings_of(replies) for node, replies in giving_way(by_node.items())}
+        return {node: settings_of(replies) for node, replies in cooperatively(by_node.items())}
 
     def stored_results(self, broker: Broker, *, timeout_s: float) -> StoredResults | None:
         if broker.kind.is_in_memory:
@@ -284,7 +289,7 @@ def _redis_info(connection: Connection) -> RedisInfo:
 
 
 def _answers(by_node: Mapping[str, Mapping[str, object]]) -> dict[str, WorkerAnswer]:
-    return {node: answer_of(replies) for node, replies in giving_way(by_node.items())}
+    return {node: answer_of(replies) for node, replies in cooperatively(by_node.items())}
 
 
 def _refuse(_reason: str) -> None:

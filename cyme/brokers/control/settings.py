@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from cyme.brokers.answers import number_in, tasks_begun
+from cyme.brokers.answers import lines_in, number_in, tasks_begun
 from cyme.models.inspection import Container, TaskOptions, WorkerSettings
 from cyme.worker_protocol.additions import CONTAINER_KEY
 
@@ -35,11 +35,8 @@ _KIB: Final = 1024
 def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
     """Return a worker's settings from its replies, which are keyed by command."""
     stats = replies["stats"]
-    registered = replies["registered"]
-    lines = map(str, registered) if isinstance(registered, list) else ()
-    matches = filter(None, map(_REGISTERED.match, lines))
     return WorkerSettings(
-        tasks={each["name"]: _options(each["options"] or "") for each in matches},
+        tasks=_tasks(lines_in(replies["registered"]) or ()),
         begun=frozenset(tasks_begun(stats)),
         has_processes=_has_time_limit(stats) is not None,
         has_time_limit=_has_time_limit(stats),
@@ -48,6 +45,12 @@ def settings_of(replies: Mapping[str, object]) -> WorkerSettings:
         container=_container(stats),
         least_slots=number_in(stats, "autoscaler", "min"),
     )
+
+
+@lru_cache(maxsize=4)  # most workers of a fleet have the same tasks
+def _tasks(lines: tuple[str, ...]) -> Mapping[str, TaskOptions]:
+    matches = filter(None, map(_REGISTERED.match, lines))
+    return {each["name"]: _options(each["options"] or "") for each in matches}
 
 
 @lru_cache(maxsize=256)  # most tasks have the same options

@@ -27,9 +27,10 @@ from cyme.features.review.rules.redis_memory import is_filling
 from cyme.features.review.rules.retries import outage_of
 from cyme.features.review.samples import Samples, run_of
 from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.cooperation import giving_way
+from cyme.greenlets.cooperation import cooperatively
 from cyme.models.records import Broker
 from cyme.models.task_events import STARTED
+from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.seen_task import SeenTask
@@ -74,15 +75,17 @@ class ReviewFactFinder(UseCases):
 
     def gather(self, asked: Asked, apps: Collection[str], *, timeout_s: float) -> ReviewFacts:
         """Return the facts of some apps on a broker."""
-        broker = self._broker_facts.gather(replace(asked, is_thorough=False), timeout_s=timeout_s)
+        question = replace(asked, is_thorough=False)
+        broker = self._broker_facts.gather(question, timeout_s=timeout_s, with_names=False)
         if broker.failure:
             return ReviewFacts(broker=broker)
         running = [each for each in broker.workers if each.runs and each.app in apps]
         asking = gevent.spawn(self._with_settings, _some_of(running))
         try:
             accounts = self._accounts(apps, broker.now)
-            stored = self._samples.stored_runs(accounts)
-            retried = self._samples.retried([it for it in giving_way(accounts) if outage_of(it)])
+            timed = [(all_run_times(each.periods), each) for each in cooperatively(accounts)]
+            stored = self._samples.stored_runs(timed)
+            retried = self._samples.retried([it for it in cooperatively(accounts) if outage_of(it)])
             workers, silent = asking.get()
         finally:
             asking.kill(block=False)
@@ -92,12 +95,13 @@ class ReviewFactFinder(UseCases):
         tasks = [
             ReviewedTask(
                 account=each,
+                run_times=run_times,
                 workers=_workers_of(each, workers, runs.get((each.app, each.name), ())),
                 runs=runs.get((each.app, each.name), ()),
                 retried=retried.get((each.app, each.name), ()),
                 entry=self._entry_of(each, beats[each.app] or {}),
             )
-            for each in giving_way(accounts)
+            for run_times, each in cooperatively(timed)
         ]
         results = None
         if is_filling(broker):
@@ -114,7 +118,7 @@ class ReviewFactFinder(UseCases):
     def _accounts(self, apps: Collection[str], now: float) -> list[Account]:
         """Return copies of the accounts, because those change while the review waits."""
         accounts = []
-        for account in giving_way(list(self._telemetry.accounts)):
+        for account in cooperatively(list(self._telemetry.accounts)):
             periods = [each for each in account.periods if each.last_at >= now - SPAN_S]
             if account.app in apps and account.name and periods:
                 accounts.append(replace(account, periods=periods))
@@ -162,7 +166,7 @@ class ReviewFactFinder(UseCases):
         recent = ledger.recents.newest(lambda _: True, TASKS_MAX)
         named += [((app_of(each.worker_id) or each.app, each.name), each) for each in recent]
         by_id: dict[_Name, dict[str, Run]] = defaultdict(dict)
-        for name, task in giving_way(named):
+        for name, task in cooperatively(named):
             if run := run_of(task):
                 by_id[name][task.uuid] = run
         receipt = attrgetter("received_at")
@@ -178,7 +182,7 @@ class ReviewFactFinder(UseCases):
         by_name = {(each.app, each.name): each for each in tasks}
         up = {each.id for each in ledger.present_workers(broker.now) if each.online}
         unended: Counter[_Name] = Counter()
-        for run in ledger.recents.held():
+        for run in ledger.recents.due():
             if run.kind is not STARTED or run.is_ignored or run.worker_id in up:
                 continue
             name = self._app_of(run.worker_id), run.name

@@ -209,6 +209,14 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
         return by_queue
 
     @cached_property
+    def unsupervised_by_app(self) -> Mapping[str, Sequence[WorkerFacts]]:
+        by_app: dict[str, list[WorkerFacts]] = {}
+        for each in self.workers:
+            if not each.model.is_supervised:
+                by_app.setdefault(each.app, []).append(each)
+        return by_app
+
+    @cached_property
     def concerned(self) -> Sequence[WorkerFacts]:
         """The workers that the question names, or whose queues it is about."""
         asked = {*self.instances, *(it.name for it in self.queues)}
@@ -234,4 +242,4 @@ class Facts(Struct, frozen=True, kw_only=True, dict=True):
 
     def age(self, moment: float | None) -> float:
         """Return the seconds since a moment. Never negative, although clocks differ a little."""
-        return 0.0 if moment is None else max(0.0, self.now - moment)
+        return 0.0 if moment is None or moment >= self.now else self.now - moment
