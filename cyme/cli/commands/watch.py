@@ -130,14 +130,13 @@ def watch(
         "CYME_WITHOUT_TASK_EVENTS": without_task_events,
     }
     variables |= {variable: "1" for variable, is_on in switches.items() if is_on}
-    if link:
-        variables["CYME_WATCH_LINKS"] = " ".join(link)
-    if port is not None:
-        variables["CYME_ADDRESS"] = f":{port}"
-    if url_prefix is not None:
-        variables["CYME_URL_PREFIX"] = url_prefix
-    if store is not None:
-        variables["CYME_STORE"] = store
+    texts = {
+        "CYME_WATCH_LINKS": " ".join(link) or None,
+        "CYME_ADDRESS": None if port is None else f":{port}",
+        "CYME_URL_PREFIX": url_prefix,
+        "CYME_STORE": store,
+    }
+    variables |= {variable: text for variable, text in texts.items() if text is not None}
     session.given.warn_of_unread()
     _warn_of_flower(session)
     main.become_watch(list(words[len(given) :]), variables)
