@@ -73,7 +73,7 @@ def remote(
     def declare(method: Method) -> Method:
         assert method.__name__ not in CALLS, f"two remote methods are named {method.__name__}"
         CALLS[method.__name__] = RemoteCall(method, writes, is_idempotent or not writes, since)
-        if _TIMEOUT in method.__annotations__:
+        if _TIMEOUT in inspect.signature(method).parameters:
             return method
 
         @functools.wraps(method)
