@@ -260,6 +260,7 @@ class OwnPostgres:
         self._directory = directory
         self.port = _lasting_port()
         self.url = f"postgresql://postgres@127.0.0.1:{self.port}/postgres"
+        self.socket_url = f"postgresql://postgres@:{self.port}/postgres?host={directory}"
 
     def run(self, name, *arguments, check=True):
         places = sorted(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"))
@@ -269,7 +270,7 @@ class OwnPostgres:
         )
 
     def start(self):
-        options = f"-p {self.port} -c listen_addresses=127.0.0.1 -c fsync=off -k ''"
+        options = f"-p {self.port} -c listen_addresses=127.0.0.1 -c fsync=off -k {self._directory}"
         self.run("pg_ctl", "start", "-l", self._directory / "log", "-o", options)
 
     def stop(self, mode="fast"):

@@ -303,7 +303,7 @@ class Server:
     def _contents(self, query: str, values: Sequence[object]) -> list[bytes]:
         assert self._db is not None
         cursor = self._db.cursor()
-        set_json_loads(bytes, cursor)  # the caller decodes them all at once
+        set_json_loads(lambda text: text, cursor)  # the caller decodes them all at once
         return [content for (content,) in cursor.execute(query.encode(), values).fetchall()]
 
     def remove_before(self, table: Table, moment: float) -> bool:

@@ -22,6 +22,7 @@ import pytest
 from tests import package_index
 from tests.house.checkout import ROOT
 from tests.house.tutorial import examples, shows
+from tests.own_servers import postgres_server
 from tests.system.branches import clean_environment
 from tests.system.computers import office as open_office
 from tests.system.desk import Desk
@@ -197,6 +198,18 @@ def test_watch(desk):
 def test_flower(desk):
     start_redis(desk)
     desk.play("flower")
+
+
+def test_store(desk):
+    start_redis(desk)
+    celery = f"celery --workdir /srv/shop -A shop -b {REDIS}"
+    desk.serve(f"{celery} worker -c 1 -E -l INFO", ready="ready.")
+    watch, query = examples("store")[0]
+    with postgres_server() as server:
+        urls = "postgresql://cyme@db/shop", shlex.quote(server.socket_url)
+        desk.serve(watch.line.replace(*urls), ready="listening to the events")
+        desk.run(f"{celery} call shop.charge")
+        desk.ask_until(query.line.replace(*urls), query.shown, 0)
 
 
 def test_attach(desk):
