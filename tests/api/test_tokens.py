@@ -1,6 +1,7 @@
 """The tokens of a branch and of the cluster over HTTP."""
 
 from functools import partial
+from types import SimpleNamespace
 from unittest.mock import ANY
 
 import pytest
@@ -8,11 +9,13 @@ import pytest
 from cyme.api.streaming import broadcaster
 from cyme.models.access import Role
 from cyme.store.token_secrets import new_secret
+from cyme.values import replace
 from tests.api import branch as fake
 from tests.api.branch import ADMIN, client_of
 from tests.api.routing import quick_app
 from tests.api.streams import serving
 from tests.api.test_sessions import SESSION, log_in
+from tests.controller.house import service_of
 
 TOKENS = "/branches/branch1/tokens/"
 OF_CLUSTER = "/cluster/tokens/"
@@ -131,3 +134,15 @@ def test_the_diagnosis_warns_before_a_token_in_use_expires(closed):
     bearer = {"Authorization": f"Bearer {made_for_a_day(closed).json['token']}"}
     verdicts = [closed.get("/cluster/why/", headers=it).json["verdict"] for it in (ADMIN, bearer)]
     assert ["the token ci" in each for each in verdicts] == [False, True]
+
+
+def test_a_revocation_acts_and_says_that_the_store_lacks_it(branch):
+    store = SimpleNamespace(has_tokens=bool)
+    service = service_of(replace(branch.service.parts, outside_store=store))
+    client = client_of(quick_app(service, authenticate=fake.TOKENS.get, open_access=False))
+    for path in (f"{OF_CLUSTER}ci/", f"{TOKENS}tv/"):
+        client.put(path, headers=ADMIN)
+    assert client.delete(f"{OF_CLUSTER}ci/", headers=ADMIN).json == {"unconfirmed": ["the store"]}
+    refusal = client.delete(f"{TOKENS}tv/", headers=ADMIN)
+    assert (refusal.status_code, "store lacks" in refusal.json["detail"]) == (503, True)
+    assert client.get(TOKENS, headers=ADMIN).json == []

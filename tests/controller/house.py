@@ -123,6 +123,7 @@ def idle_parts(**given):
         "namespace_of": str,
         "watched_app": None,
         "watched_parameters": None,
+        "outside_store": None,
         "worker_sources": (),
         "starts_with_events": True,
         "workers_not_ready": str,

@@ -11,6 +11,7 @@ SAMPLES = {
     "address": (":8001", "host:1"),
     "id": ("one", "two"),
     "db": ("postgresql://u@h/one", "mysql://u@h/two"),
+    "store": ("postgresql://u@h/one", "postgres://u@h/two"),
     "cluster": ("one", "two"),
     "join": ("one", "two:1"),
     "bind": ("0.0.0.0", "[::]:1"),
