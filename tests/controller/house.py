@@ -124,6 +124,7 @@ def idle_parts(**given):
         "watched_app": None,
         "watched_parameters": None,
         "watch_links": (),
+        "outside_store": None,
         "worker_sources": (),
         "starts_with_events": True,
         "workers_not_ready": str,
