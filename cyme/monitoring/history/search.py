@@ -146,7 +146,7 @@ def counts(
 ) -> list[TaskCount]:
     """Count the tasks of each filter, except those in ``left_out``. Raises like ``search``.
 
-    A count that runs out of time is not exact, and leaves time for the others.
+    A count that runs out of time is not exact. Successes take longest, so they come last.
     """
     deadline = time.monotonic() + timeout_s * _TEXTS_PART
     with reading(path, timeout_s) as db:
@@ -157,12 +157,11 @@ def counts(
             " WHERE uuid IN (SELECT packed_id(value) FROM json_each(?))",
             (json.dumps(left_out),),
         )
-        found = []
-        for number, wanted in enumerate(filters, start=1):
-            now = time.monotonic()
-            limit_time(db, deadline if number == len(filters) else (now + deadline) / 2)
-            found.append(_count(db, wanted))
-        return found
+        limit_time(db, deadline)
+        are_successes = [TaskState.SUCCESS in (each.states or ()) for each in filters]
+        in_order = sorted(range(len(filters)), key=are_successes.__getitem__)
+        found = {at: _count(db, filters[at]) for at in in_order}
+        return [found[at] for at in sorted(found)]
 
 
 def _count(db: sqlite3.Connection, wanted: TaskFilter) -> TaskCount:

@@ -90,13 +90,14 @@ def test_a_count_by_a_text_stops_at_its_limit(tmp_path, monkeypatch):
 
 def test_a_count_that_runs_out_of_time_spares_the_others(tmp_path, monkeypatch):
     path = written(tmp_path, [task(0), task(1, state="FAILURE")])
-    are_late = iter([True, False])
+    began = []
 
     def limit_time(db, _deadline):
-        db.set_progress_handler(next(are_late).__bool__, 1)
+        db.set_trace_callback(began.append)
+        db.set_progress_handler(lambda: sum("count(*)" in each for each in began) > 1, 1)
 
     monkeypatch.setattr(search, "limit_time", limit_time)
-    counts = search.counts(path, [TaskFilter(), FAILED], (), 60.0)
+    counts = search.counts(path, [TaskFilter(states=("SUCCESS",)), FAILED], (), 60.0)
     assert counts == [TaskCount(0, is_exact=False), TaskCount(1)]
 
 
