@@ -9,6 +9,7 @@ from cyme.models.task_events import SENT
 from cyme.monitoring.attempts.heard import Notice, Topic
 from cyme.monitoring.attempts.joining import attempts_of
 from cyme.monitoring.attempts.record import record_of, take_step
+from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.seen_task import HEARD_ATTEMPTS_MAX, NOTICES_MAX, SeenTask
 from tests.rules.monitoring.test_attempts import begin, event
 
@@ -143,3 +144,11 @@ def test_a_countdown_keeps_no_event_and_has_the_record_of_its_events():
             expected = structs.asdict(record_of(events, attempts_of(events)))
             task = after(*events)
             assert {name: getattr(task, name) for name in expected} == expected
+
+
+def test_a_countdown_is_due_once_it_has_started():
+    recents = RecentTasks()
+    task = recents.take(event("received", 1, eta=50.0, has_eta=True))
+    assert (recents.held(), recents.due()) == ([task], [])
+    recents.take(event("started", 51))
+    assert recents.due() == [task]
