@@ -182,7 +182,9 @@ def _check_store(loaded: Loaded) -> None:
     if not (settings.task_history_days and settings.task_history_bytes):
         raise SettingsError("--store needs the task history, which is turned off.")
     if find_spec("psycopg") is None:
-        raise SettingsError("--store needs the driver of PostgreSQL: pip install 'cyme[postgres]'")
+        raise SettingsError("--store needs the driver of PostgreSQL: pip install 'psycopg[binary]'")
+    if not hasattr(import_module("sqlite3").Connection, "serialize"):
+        raise SettingsError("--store needs a Python with SQLite 3.36 or later.")
 
 
 def _check_watching(loaded: Loaded) -> None:

@@ -11,6 +11,7 @@ import psutil
 
 from cyme.models.status import InstanceState
 from cyme.settings import Settings
+from cyme.worker_protocol.linux import read_proc
 
 #: Minimal init programs for containers, which only start one process and reap zombies.
 _SMALL_INITS = frozenset({"tini", "docker-init", "dumb-init", "catatonit", "podman-init"})
@@ -65,7 +66,7 @@ def ends_with_container(directory: Path) -> bool:
     if not (is_container_process() or any(map(os.environ.get, _PLATFORM_VARIABLES))):
         return False
     try:
-        return is_passing(directory, Path("/proc/self/mountinfo").read_text(errors="replace"))
+        return is_passing(directory, os.fsdecode(read_proc("self", "mountinfo")))
     except OSError:
         return False
 

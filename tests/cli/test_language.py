@@ -16,7 +16,7 @@ from cyme.models.branches import BranchState
 from cyme.models.requests.adoptions import AdoptionState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import EarlierWorker, Process
-from cyme.monitoring.task_charts import NameFigures
+from cyme.monitoring.performance.ranking import TaskName
 from tests.cli.conftest import shown
 from tests.cli.test_watch import PLAIN
 from tests.support import WALL_S
@@ -215,8 +215,8 @@ def one_of_each(scene, cli, branch, monkeypatch, tmp_path):
         for kind in (TaskEventKind.RECEIVED, TaskEventKind.SUCCEEDED):
             event = TaskEvent(kind, f"t{minute}", "w1@branch1", at, name="tick")
             branch.send_task_events("shop", event)
-    figures = [NameFigures(app="shop", name="tick")]  # they come from a history on disk
-    monkeypatch.setattr(branch.service.task_charts, "names", lambda _wanted: figures)
+    names = [TaskName("shop", "tick")]  # they come from a history on disk
+    monkeypatch.setattr(branch.service.performance, "rarest_first", lambda _hours: names)
     where = {"instance": "w1", "app": "shop", "branch": "branch1", "since": WALL_S}
     branch.supervisor.earlier = [EarlierWorker(**where, pid=8)]
     adoption = Adoption(**where, node="w@box", process=Process(9, 1.0, "boot"), celery_app="shop",

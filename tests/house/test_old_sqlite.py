@@ -13,4 +13,5 @@ TOO_NEW = re.compile(
 
 
 def test_no_statement_has_a_phrase_of_a_newer_sqlite():
-    assert [path for path in PACKAGE.rglob("*.py") if TOO_NEW.search(path.read_text())] == []
+    sources = set(PACKAGE.rglob("*.py")) - {PACKAGE / "branch/storing/server.py"}  # PostgreSQL's
+    assert [path for path in sources if TOO_NEW.search(path.read_text())] == []

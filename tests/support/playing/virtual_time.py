@@ -9,6 +9,7 @@ import heapq
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count
+from math import inf
 from typing import Any, Self
 from unittest.mock import patch
 
@@ -18,6 +19,7 @@ from gevent.hub import Hub, set_hub
 from gevent.monkey import get_original
 from gevent.threadpool import ThreadPool
 
+from cyme.greenlets import cooperation
 from tests.support.clock import WALL_S
 
 #: The monotonic time at the start. Much code takes 0 for long ago.
@@ -151,6 +153,7 @@ def virtual_time(wall_s: float = WALL_S) -> Iterator[VirtualClock]:
         with (
             patch("time.monotonic", clock.monotonic),
             patch.object(ThreadPool, "apply", _at_once),
+            patch.object(cooperation, "_turn_ends_at", inf),  # work takes no time here
             patch("os.close", get_original("os", "close")),  # gevent's own needs a real loop
         ):
             yield clock
