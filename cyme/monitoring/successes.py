@@ -24,8 +24,10 @@ from cyme.models.task_events import RECEIVED, SENT, STARTED, SUCCEEDED, TaskEven
 #: At most this many tasks wait for their ends. Beyond that, the oldest passes as single events.
 WAITING_MAX: Final = 50_000
 
-#: So many successes pass before their burst ends, because counting them holds the event loop.
+#: So many successes, or those of so many names, pass before their burst ends. Counting them holds
+#: the event loop, and each name is counted by itself.
 JOINED_MAX: Final = 300
+JOINED_NAMES_MAX: Final = 30
 
 _BEGINNINGS: Final = frozenset({SENT, RECEIVED, STARTED})
 
@@ -85,8 +87,12 @@ class Successes:
             else:
                 yield from self._pass_joined(names.get(each.uuid))
             yield each
-        if is_last or len(self._joined) >= JOINED_MAX:
+        if is_last or self._has_enough():
             yield from self._pass_joined()
+
+    def _has_enough(self) -> bool:
+        names = {events[0].name for events in self._joined.values()}
+        return len(self._joined) >= JOINED_MAX or len(names) >= JOINED_NAMES_MAX
 
     def _pass_joined(self, name: str | None = None) -> Iterator[list[Success] | TaskEvent]:
         """Yield the successes of a name, or all without one."""

@@ -30,7 +30,7 @@ OVERHEAD_BYTES: Final = 200
 KEPT_PART: Final = 0.8
 
 #: The sink gets the events of about this many bytes at once.
-TAKEN_BYTES: Final = 128 * 1024
+TAKEN_BYTES: Final = 64 * 1024
 
 #: Before a gap and at its end, a listener works on its backlog for at most this many seconds.
 FINISH_S: Final = 1.5

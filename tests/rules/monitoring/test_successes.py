@@ -124,6 +124,13 @@ def test_successes_wait_for_the_end_of_their_burst_within_a_bound(monkeypatch):
     assert list(joining.release(0)) == [[d]]
 
 
+def test_the_successes_of_many_names_do_not_wait_for_the_end_of_their_burst():
+    names = [str(number) for number in range(successes.JOINED_NAMES_MAX)]
+    tasks = [[replace(it, name=it.name and name) for it in life(uuid=name)] for name in names]
+    events = [each for task in tasks for each in task]
+    assert list(Successes(lambda _: False).join(events, 0, is_last=False)) == [tasks]
+
+
 def test_a_second_run_of_a_task_is_not_joined_with_the_first():
     first, again = life(), life()[:1]
     assert list(Successes(lambda _: False).join(first + again, 0)) == [[first], *again]
