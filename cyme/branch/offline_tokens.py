@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -74,11 +74,22 @@ class DirectoryTokens:
         names = self._names(self._own.pending())
         now = time.time()
         if name in names and names[name].valid(now):
-            change = text_of(names[name].revoked(self._branch(), now))
-            self._own.add_pending(lambda _: change)
+            self._leave(names[name].revoked(self._branch(), now))
         elif not was_own:
             raise NotFound.of("token", name, "To list the names: cyme-branch token list")
         return made_by(name, names.values(), now)
+
+    def names(self) -> set[TokenName]:
+        """Return the cluster's list as the branch will have it."""
+        return set(self._names(self._own.pending()).values())
+
+    def merge(self, changes: Iterable[TokenName]) -> None:
+        """Leave the changes of another list for the branch."""
+        for each in changes:
+            self._leave(each)
+
+    def _leave(self, change: TokenName) -> None:
+        self._own.add_pending(lambda _: text_of(change))
 
     def _is_own(self, name: str) -> bool:
         return any(each.name == name for each in self._own.list())

@@ -7,7 +7,8 @@ Laws:
 
 * only one process writes the files of a directory;
 * the second watch has copies of the first one's tokens, alert targets and mutes. When the tokens
-  change, it starts again with new copies, so that a revocation reaches it.
+  change, it starts again with new copies, so that a revocation reaches it;
+* a token that the second watch revokes or makes stays so when it has started again.
 """
 
 from __future__ import annotations
@@ -19,8 +20,10 @@ from pathlib import Path
 from typing import Final
 
 from cyme.branch import directory as names
+from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.errors import DirectoryLocked, DirectoryUnusable
+from cyme.features.tokens.rules import TokenName
 from cyme.settings import Loaded, Settings
 from cyme.store.files import lock_file, replace_file
 from cyme.values import replace
@@ -44,10 +47,16 @@ def may_wait(settings: Settings) -> bool:
 
 
 class SecondWatch:
-    """The temporary directory of a watch that waits for ``directory``."""
+    """The temporary directory of a watch that waits for ``directory``.
+
+    Attributes:
+        token_changes: The names whose tokens it has changed, once it is closed.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory.absolute()
+        self.token_changes: set[TokenName] = set()
+        self._copied_names: set[TokenName] = set()
         self._own: Path | None = None
         self._lock: int | None = None
         self._tokens: dict[str, str] = {}
@@ -68,6 +77,7 @@ class SecondWatch:
                 f"{exc.strerror}."
             ) from exc
         self._tokens = {name: text for name, text in copies.items() if name in _TOKENS}
+        self._copied_names = _token_names(own)
         # With the same state directory it would join the first one, and stay in its list of
         # branches.
         settings = replace(
@@ -77,6 +87,7 @@ class SecondWatch:
 
     def close(self) -> None:
         if self._own is not None:
+            self.token_changes = _token_names(self._own) - self._copied_names
             shutil.rmtree(self._own, ignore_errors=True)
             self._own = None
         if self._lock is not None:
@@ -110,3 +121,10 @@ class SecondWatch:
             with suppress(FileNotFoundError):
                 texts[name] = (self.directory / name).read_text(errors="replace")
         return texts
+
+
+def _token_names(directory: Path) -> set[TokenName]:
+    try:
+        return DirectoryTokens(directory).names()
+    except DirectoryUnusable:  # a branch changes no token while it cannot read them
+        return set()

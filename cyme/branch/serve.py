@@ -21,6 +21,7 @@ from cyme.branch.banner import BranchFacts, banner
 from cyme.branch.binding import bind, tls_of
 from cyme.branch.containers import ends_with_container, stops_workers
 from cyme.branch.history.search import find_history, watched_workers
+from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import register
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch, may_wait
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
@@ -200,7 +201,7 @@ def _serve_as_second(
         start(parts.step("", partial(second.open, loaded), end=second.close), parts)
         logger.warning(
             "Another watch runs on %s. This one takes its history over when it has ended. Until "
-            "then, it keeps only limits, pauses and cancelled ids of what you change here.",
+            "then, it keeps only tokens, limits, pauses and cancelled ids of what you change here.",
             second.directory,
         )
         while not second.is_outdated():
@@ -209,6 +210,7 @@ def _serve_as_second(
         logger.info("starting again, because the other watch has ended or has changed its tokens")
     finally:
         parts.stop()
+        DirectoryTokens(second.directory).merge(second.token_changes)
         gc.unfreeze()  # these parts are garbage now
 
 

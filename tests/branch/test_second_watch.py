@@ -70,6 +70,7 @@ def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
     old = Client(f"http://127.0.0.1:{program.port}", token=program.admin_token)
     old.add("kept")
     ann = old.cluster_tokens.add("ann", "viewer").token
+    bob = old.cluster_tokens.add("bob", "viewer").token
     start_refused(home, 4, "runs on the directory")
 
     second = Program(home)
@@ -81,8 +82,12 @@ def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
         assert second.get("/kept/", program.admin_token) == 404
         old.cluster_tokens.revoke("ann")
         eventually(lambda: second.get("/", ann) == 401)
+        new = Client(f"http://127.0.0.1:{second.port}", token=program.admin_token)
+        new.cluster_tokens.revoke("bob")
+        cat = new.cluster_tokens.add("cat", "viewer").token
         assert program.stop() == 0
         eventually(lambda: second.get("/kept/", TOKEN) == 200, 60)
+        assert (second.get("/", bob), second.get("/", cat)) == (401, 200)
         assert second.get("/watched/", TOKEN) == 403
         assert [each.name for each in (second.directory / "waiting").rglob("*")] == ["0.lock"]
         assert second.stop() == 0

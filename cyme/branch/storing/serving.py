@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cyme.branch.directory import TASKS_FILE, BranchDirectory
+from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch
 from cyme.branch.shutdown_stack import ShutdownStack
@@ -60,6 +61,7 @@ class StoredWatch:
         self._server = Server(loaded.settings.store, workers)
         self._log = RateLimitedLog(logger, SystemClock())
         self._heard: _Heard | None = None
+        self._second: _SecondWatch | None = None  # the last one, until its tokens are passed on
 
     def serve(self) -> None:
         """Run until the process is asked to stop. Raises ``StartupError`` like ``start_branch``."""
@@ -149,8 +151,7 @@ class StoredWatch:
     def _attach(self, stored: Stored, cursor: float) -> None:
         assert stored.directory is not None
         link = Link(stored.directory, stored.round, stored.round)
-        with closing(Index(self._directory / TASKS_FILE)) as index:
-            in_thread(partial(index.attach, link, cursor, time.time()))
+        _attach(self._directory / TASKS_FILE, link, cursor)
 
     def _clear(self, *, is_unknown: bool) -> None:
         """Make room for the state of the store. Files that no store has seen are kept aside."""
@@ -170,6 +171,7 @@ class StoredWatch:
         if self._heard is not None:
             self._heard.path.unlink(missing_ok=True)
             self._heard = None
+        self._pass_tokens_on(self._directory)
         mirror = Mirror(self._server, self._directory, self._loaded.settings)
         parts.run(mirror, end_title="writing the store", stop_timeout_s=LAST_ROUND_TIMEOUT_S)
         self._start(self._loaded, parts, mirror)
@@ -201,16 +203,24 @@ class StoredWatch:
                 f"the watch starts when it can read its store {self._server.name}", str(exc)
             )
             return lambda: True
+        self._pass_tokens_on(own.settings.instance_dir)
+        self._second = second
         index = own.settings.instance_dir / TASKS_FILE
+        _attach(index, Link("", 0, 0), UNLOADED)  # so its answers name the history as not loaded
         self._heard = _Heard(index.parent.with_suffix(".sqlite"), stored)
         parts.at_end(partial(_move, index, self._heard.path))
         # The first watch has locked the database of --db.
         self._start(replace(own, settings=replace(own.settings, database=None)), parts, second)
         logger.warning(
             "This watch cannot write its store yet, and loads the history as soon as it can. Until "
-            "then, it keeps only limits, pauses and cancelled ids of what you change here."
+            "then, it keeps only tokens, limits, pauses and cancelled ids of what you change here."
         )
         return second.is_outdated
+
+    def _pass_tokens_on(self, directory: Path) -> None:
+        if self._second is not None:
+            DirectoryTokens(directory).merge(self._second.token_changes)
+            self._second = None
 
 
 class _Heard(NamedTuple):
@@ -225,6 +235,11 @@ def _locked(path: Path) -> Iterator[None]:
     with closing(BranchDirectory(path)) as directory:
         directory.open()
         yield
+
+
+def _attach(path: Path, link: Link, cursor: float) -> None:
+    with closing(Index(path)) as index:
+        in_thread(partial(index.attach, link, cursor, time.time()))
 
 
 def _move(index: Path, target: Path) -> None:

@@ -5,8 +5,10 @@ import shutil
 import pytest
 
 from cyme.branch.directory import CLUSTER_TOKENS_FILE, MUTES_FILE
+from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.storing import mirror, server
 from cyme.errors import DatabaseUnusable, SchemaTooNew, SettingsError
+from cyme.models.access import Role
 from tests.branch.storing.conftest import task
 from tests.own_servers import pgbouncer
 from tests.servers import is_required
@@ -45,6 +47,27 @@ def test_a_second_watch_has_the_tokens_and_takes_over_after_a_stop(start, first)
     first.stop()
     assert second.is_over()
     assert second.begin().settle().select("SELECT sum(ended) FROM minutes") == [(2,)]
+
+
+def test_a_revocation_at_a_second_watch_outlasts_its_restarts_and_its_takeover(start):
+    def valid(watch):
+        return [each.name for each in DirectoryTokens(watch.directory).valid()]
+
+    first = start()
+    for name in ("ann", "bob"):
+        DirectoryTokens(first.directory).create(name, Role.VIEWER)
+    first.settle()
+    second = start()
+    DirectoryTokens(second.directory).revoke("ann")
+    assert valid(second.begin()) == ["bob"]
+    first.stop()
+    assert valid(second.begin()) == ["bob"]
+    second.stop()
+    assert valid(start()) == ["bob"]
+
+
+def test_a_second_watch_names_the_history_that_it_lacks(start, first):
+    assert start().select("SELECT since, reason FROM spans") == [(0, "not-loaded")]
 
 
 def test_behind_a_pool_the_lease_expires_and_the_second_keeps_what_it_heard(start, url, sql):
