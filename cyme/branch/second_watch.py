@@ -83,7 +83,7 @@ class SecondWatch:
         settings = replace(
             loaded.settings, instance_dir=own, state_dir=own / "state", branch_id=None
         )
-        return replace(loaded, settings=settings)
+        return replace(loaded, settings=settings, is_second_watch=True)
 
     def close(self) -> None:
         if self._own is not None:

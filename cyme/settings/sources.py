@@ -71,6 +71,7 @@ class Loaded:
     warnings: tuple[str, ...] = ()
     #: The values that were set, by key, as a settings file in any directory would have them.
     written: Mapping[str, object] = field(default_factory=dict, repr=False)
+    is_second_watch: bool = False  # it works in a temporary directory
 
 
 def load(

@@ -5,7 +5,7 @@ import pytest
 from cyme.branch import second_watch
 from cyme.branch.directory import MUTES_FILE, BranchDirectory
 from cyme.branch.second_watch import SecondWatch, may_wait
-from cyme.client import Client
+from cyme.client import Client, ClientError
 from cyme.errors import DirectoryLocked
 from cyme.settings import Loaded, Settings
 from cyme.values import replace
@@ -85,6 +85,13 @@ def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
         new = Client(f"http://127.0.0.1:{second.port}", token=program.admin_token)
         new.cluster_tokens.revoke("bob")
         cat = new.cluster_tokens.add("cat", "viewer").token
+        changes = (
+            lambda: new.mutes.add("no-consumer"),
+            lambda: new.alert_targets.set("chat", "http://127.0.0.1:9/"),
+        )
+        for change in changes:
+            with pytest.raises(ClientError, match="waits to take over"):
+                change()
         assert program.stop() == 0
         eventually(lambda: second.get("/kept/", TOKEN) == 200, 60)
         assert (second.get("/", bob), second.get("/", cat)) == (401, 200)

@@ -22,7 +22,13 @@ class SharedMutes:
     """Keeps the mutes in a file, or in memory if ``path`` is None."""
 
     def __init__(
-        self, path: Path | None, *, records: RecordStore, peers: Peers, clock: Clock
+        self,
+        path: Path | None,
+        *,
+        records: RecordStore,
+        peers: Peers,
+        clock: Clock,
+        is_copy: bool = False,
     ) -> None:
         self._records = records
         self._clock = clock
@@ -35,6 +41,7 @@ class SharedMutes:
             exchange=lambda branches, ours: peers.ask_all(
                 branches, self.merge_mutes_here, mutes=ours, timeout_s=SHARE_TIMEOUT_S
             ),
+            is_copy=is_copy,
         )
 
     def lasting(self) -> list[Mute]:
