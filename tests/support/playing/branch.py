@@ -215,6 +215,7 @@ class Branch:
             directory=directory / "absent",  # The real disk is no part of the day.
             default=having(broker=self._scene.address),
             settings=having(cluster=APP, alert_depths=(), external_url=None, watched_app=None),
+            outside_store=None,
         )
         return make_duties(
             base,
