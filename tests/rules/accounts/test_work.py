@@ -5,12 +5,15 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from cyme.models.task_events import EXPIRED
+from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEvent
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PERIODS_MAX, Period
+from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work
+from cyme.monitoring.accounts.work_counter import WorkCounter
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.performance.runs import Series
+from cyme.monitoring.seen_task import SeenTask
 from tests.rules.accounts.shop import Shop
 from tests.rules.accounts.story import healthy
 
@@ -125,3 +128,12 @@ def test_periods_with_one_run_share_a_histogram_until_one_of_them_changes():
     whole.add(other)
     other.count_success(9.0, None)
     assert [each.run_times.runs for each in (one, other, whole, Work())] == [1, 2, 2, 0]
+
+
+def test_work_counts_in_the_periods_that_the_caller_has():
+    periods = [Period(0, 1.0, 1.0), Period(0, 1.0, 1.0, group="mail")]
+    accounts = Accounts()
+    end = TaskEvent(SUCCEEDED, "u", "w1", 1.0, runtime_s=0.1)
+    reported = [(SeenTask("u", SUCCEEDED, name="pay"), end)]
+    WorkCounter(accounts).take(reported, Origin(Series("shop", "pay", 0)), 1.0, periods)
+    assert ([each.work.done for each in periods], list(accounts)) == ([1, 1], [])

@@ -4,6 +4,7 @@ import pytest
 
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import FAILED, RECEIVED, SUCCEEDED
+from cyme.monitoring import task_metrics
 from cyme.monitoring.attempts.attempt import Attempt, Cause
 from cyme.monitoring.attempts.fields import Scope
 from cyme.monitoring.attempts.timeline import timeline
@@ -113,3 +114,11 @@ def test_the_latest_state_of_a_task_is_shown_whichever_branch_answers_first(step
     parts = [found_tasks([each], is_whole=True) for each in tasks[::step]]
     [task] = task_list(parts, TaskFilter()).tasks
     assert (task.name, task.state) == ("pay", "SUCCESS")
+
+
+def test_the_events_that_wait_for_the_counters_have_a_bound(monkeypatch):
+    monkeypatch.setattr(task_metrics, "PENDING_MAX", 2)
+    metrics = task_metrics.TaskMetrics()
+    metrics.count([SeenTask("u", SUCCEEDED, name="add", queue="q", uncounted=tuple(life()))])
+    assert not metrics._pending
+    assert metrics.counters.total(RECEIVED, SUCCEEDED) == 2

@@ -12,6 +12,7 @@ from cyme.store.watch_directories import (
     flower_name,
     free_name,
     watch_name,
+    workers_of,
 )
 from cyme.values import replace
 
@@ -97,3 +98,8 @@ def test_the_default_directory_travels_in_variables():
     variables = default.as_variables()
     assert variables["CYME_INSTANCE_DIR"] == default.path
     assert DefaultDirectory(**json.loads(variables["CYME_DEFAULT_DIRECTORY"])) == default
+
+
+def test_the_workers_of_a_store_are_those_of_one_broker_and_key_prefix():
+    assert workers_of(replace(SHOP, broker="redis://127.0.0.1:6379/0")) == KEY
+    assert workers_of(replace(URL, key_prefix="p:")) == f"{KEY} p:"
