@@ -261,7 +261,7 @@ class Mirror:
     # --- bounds ---------------------------------------------------------------------------------
 
     def _bound(self) -> None:
-        """Remove what the index no longer has, and the oldest tasks beyond the size."""
+        """Remove the rows that the index has expired, and the oldest tasks beyond the size."""
         is_due = time.monotonic() - self._bounded_at > BOUNDS_PERIOD_S
         if self._index.cursors or not (is_due or self._cuts):
             return
