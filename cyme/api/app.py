@@ -12,6 +12,7 @@ import falcon
 import msgspec
 
 from cyme.api.access.policy import AccessPolicy
+from cyme.api.access.second_watch import SecondWatchGuard
 from cyme.api.access.throttle import PasswordThrottle
 from cyme.api.access.watch_users import WatchUserGuard
 from cyme.api.alert_targets import AlertTargetsResource
@@ -178,6 +179,7 @@ def create_app(
     streams: Broadcaster | None = None,
     measures: Callable[[], BranchMeasures] = BranchMeasures,
     extension: Extension | None = None,
+    is_second_watch: bool = False,
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
@@ -217,6 +219,8 @@ def create_app(
     if service.watching.app is not None:
         app.add_middleware(WatchedAppGuard(service.watching))
         app.add_middleware(WatchUserGuard())
+    if is_second_watch:
+        app.add_middleware(SecondWatchGuard())
     app.req_options.strip_url_path_trailing_slash = True
     app.add_error_handler(Exception, _answer_unforeseen)
     app.add_error_handler(falcon.HTTPError, _answer_falcon)

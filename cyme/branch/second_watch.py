@@ -8,7 +8,8 @@ Laws:
 * only one process writes the files of a directory;
 * the second watch has copies of the first one's tokens, alert targets and mutes. When the tokens
   change, it starts again with new copies, so that a revocation reaches it;
-* a token that the second watch revokes or makes stays so when it has started again.
+* a token that the second watch revokes or makes stays so when it has started again;
+* its API refuses the changes that would end with its directory (``api.access.second_watch``).
 """
 
 from __future__ import annotations

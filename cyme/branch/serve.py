@@ -201,7 +201,7 @@ def _serve_as_second(
         start(parts.step("", partial(second.open, loaded), end=second.close), parts)
         logger.warning(
             "Another watch runs on %s. This one takes its history over when it has ended. Until "
-            "then, it keeps only tokens, limits, pauses and cancelled ids of what you change here.",
+            "then, it refuses the changes that it would lose.",
             second.directory,
         )
         while not second.is_outdated():

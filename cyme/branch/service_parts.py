@@ -160,18 +160,12 @@ def _alert_targets(base: Base, peers: Peers, secret: bytes | None) -> AlertTarge
         peers=peers,
         cluster=base.settings.cluster,
         clock=base.clock,
-        is_copy=base.loaded.is_second_watch,
     )
 
 
 def _shared_mutes(base: Base, peers: Peers) -> SharedMutes:
-    return SharedMutes(
-        base.directory / MUTES_FILE,
-        records=base.records,
-        peers=peers,
-        clock=base.clock,
-        is_copy=base.loaded.is_second_watch,
-    )
+    path = base.directory / MUTES_FILE
+    return SharedMutes(path, records=base.records, peers=peers, clock=base.clock)
 
 
 def _task_history(base: Base) -> HistoryWriter | None:

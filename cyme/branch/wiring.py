@@ -227,6 +227,7 @@ def _serve(
         streams=streams,
         measures=partial(_measures, watching),
         extension=_flower(settings, service) if settings.flower else None,
+        is_second_watch=base.loaded.is_second_watch,
     )
     if settings.serves_tls:
         assert hosting is not None, "TLS needs that half"

@@ -41,7 +41,6 @@ class SharedList(Generic[T]):
         path: The file; None keeps the items in memory.
         exchange: Has branches merge the items, and returns the lists that result.
         changed: Called after the items were read or changed.
-        is_copy: Whether the file is a second watch's copy, whose changes would be lost.
     """
 
     def __init__(
@@ -54,7 +53,6 @@ class SharedList(Generic[T]):
         peers: Peers,
         exchange: Callable[[list[BranchId], tuple[T, ...]], Results[BranchId, tuple[T, ...]]],
         changed: Callable[[], None] = lambda: None,
-        is_copy: bool = False,
     ) -> None:
         self.what = what
         self.path = path
@@ -63,7 +61,6 @@ class SharedList(Generic[T]):
         self.peers = peers
         self.exchange = exchange
         self.changed = changed
-        self.is_copy = is_copy
         self.items: tuple[T, ...] = ()
         #: Take it to check the items and change them in one step.
         self.writing = RLock()
@@ -142,11 +139,6 @@ class SharedList(Generic[T]):
             return ()
 
     def _write(self, items: tuple[T, ...]) -> None:
-        if self.is_copy:
-            raise Unavailable(
-                "This watch waits to take over from another one, and cannot keep a change of the "
-                f"{self.what} until then. Ask the other watch, or try again when it has ended."
-            )
         try:
             if self.path is not None:
                 replace_file(self.path, msgspec.json.encode(items).decode())

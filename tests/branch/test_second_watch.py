@@ -2,6 +2,9 @@
 
 import pytest
 
+from cyme.api import app as api
+from cyme.api.access.second_watch import _OPEN
+from cyme.api.flower.tasks import FlowerTasksResource
 from cyme.branch import second_watch
 from cyme.branch.directory import MUTES_FILE, BranchDirectory
 from cyme.branch.second_watch import SecondWatch, may_wait
@@ -62,6 +65,12 @@ def test_each_waiting_watch_has_its_own_directory(first, settings, monkeypatch):
         each.close()
 
 
+def test_each_operation_that_is_open_at_a_second_watch_exists():
+    resources = (*api._RESOURCES, api.LoginResource, FlowerTasksResource)
+    names = [f"{each.__name__}.{method}" for each in resources for method in vars(each)]
+    assert [each for each in _OPEN if not any(name.startswith(each) for name in names)] == []
+
+
 @pytest.mark.processes
 @pytest.mark.long
 def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
@@ -88,6 +97,8 @@ def test_a_second_watch_serves_and_takes_the_directory_over(program, home):
         changes = (
             lambda: new.mutes.add("no-consumer"),
             lambda: new.alert_targets.set("chat", "http://127.0.0.1:9/"),
+            lambda: new.add("lost"),
+            lambda: new.apps.get("watched").schedules.add("lost", task="shop.add", every=60),
         )
         for change in changes:
             with pytest.raises(ClientError, match="waits to take over"):

@@ -80,7 +80,6 @@ class AlertTargets(PeriodicTask):
         peers: Peers,
         cluster: str,
         clock: Clock,
-        is_copy: bool = False,
     ) -> None:
         super().__init__(self.share, period_s=SHARE_PERIOD_S, what="sharing the alert targets")
         self._sender_of = sender_of
@@ -103,7 +102,6 @@ class AlertTargets(PeriodicTask):
                 branches, self.merge_alert_targets_here, targets=ours, timeout_s=SHARE_TIMEOUT_S
             ),
             changed=self._route,
-            is_copy=is_copy,
         )
         self._routes: dict[str, _Route] = {}
 

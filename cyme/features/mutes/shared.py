@@ -22,13 +22,7 @@ class SharedMutes:
     """Keeps the mutes in a file, or in memory if ``path`` is None."""
 
     def __init__(
-        self,
-        path: Path | None,
-        *,
-        records: RecordStore,
-        peers: Peers,
-        clock: Clock,
-        is_copy: bool = False,
+        self, path: Path | None, *, records: RecordStore, peers: Peers, clock: Clock
     ) -> None:
         self._records = records
         self._clock = clock
@@ -41,7 +35,6 @@ class SharedMutes:
             exchange=lambda branches, ours: peers.ask_all(
                 branches, self.merge_mutes_here, mutes=ours, timeout_s=SHARE_TIMEOUT_S
             ),
-            is_copy=is_copy,
         )
 
     def lasting(self) -> list[Mute]:
