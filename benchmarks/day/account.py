@@ -23,7 +23,7 @@ class Claim(NamedTuple):
     advice: str = ""
 
 
-class Sighting(NamedTuple):
+class Conclusion(NamedTuple):
     """When the task list first showed a task in a state that no event gives."""
 
     at: float
@@ -59,7 +59,7 @@ class Account:
     answers: list[Answer] = field(default_factory=list)
     findings: list[Claim] = field(default_factory=list)
     alerts: list[Claim] = field(default_factory=list)
-    conclusions: list[Sighting] = field(default_factory=list)
+    conclusions: list[Conclusion] = field(default_factory=list)
 
     def ask_why(self, client: Client) -> None:
         asked_at = time.time()
@@ -88,7 +88,7 @@ class Account:
         known = {(each.task, each.state) for each in self.conclusions}
         with suppress(ClientError):
             self.conclusions += (
-                Sighting(time.time(), each.uuid, each.state, each.exception or "")
+                Conclusion(time.time(), each.uuid, each.state, each.exception or "")
                 for each in client.all_tasks(state=("LOST", "UNKNOWN"), limit=tasks_max)
                 if (each.uuid, each.state) not in known
             )

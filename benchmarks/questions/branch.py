@@ -12,10 +12,10 @@ from kombu import Connection, Consumer, Message, Queue
 
 from benchmarks.run import APP, BenchmarkFailed, Run
 from cyme.branch.directory import TASKS_FILE
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history.search import search
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 TRACEBACK = "\n".join(f'  File "/srv/shop/tasks.py", line {line}, in run' for line in range(12))
@@ -128,7 +128,7 @@ def _customer(number: int) -> str:
     return "acme" if number % 100 == 0 else f"{number % 50_000:05d}".translate(_AS_LETTERS)
 
 
-def _order(number: int, at: float) -> TaskSighting:
+def _order(number: int, at: float) -> TaskSnapshot:
     order = FIRST_ORDER + number
     has_failed = number % 100 == 0
     return replace(
@@ -142,11 +142,11 @@ def _order(number: int, at: float) -> TaskSighting:
     )
 
 
-def _task(at: float) -> TaskSighting:
+def _task(at: float) -> TaskSnapshot:
     task = random.randrange(40)
     worker = random.randrange(40)
     has_failed = random.randrange(32) == 0
-    return TaskSighting(
+    return TaskSnapshot(
         uuid=str(uuid4()),
         name=f"shop.tasks.task{task}",
         app="shop",

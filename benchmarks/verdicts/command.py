@@ -57,7 +57,7 @@ class _Method:
 
 
 class _Errors(logging.Handler):
-    """A duty that fails only logs its error. Its silence must not count as a right verdict."""
+    """A loop that fails only logs its error. Its silence must not count as a right verdict."""
 
     count = 0
 

@@ -14,16 +14,16 @@ from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.features.diagnosis.use_cases import Diagnoses
 
 _COARSE: dict[str, object] = {
-    "cyme.hosting.deploys.duty.DRIVE_PERIOD_S": 1.0,
+    "cyme.hosting.deploys.loop.DRIVE_PERIOD_S": 1.0,
     "cyme.features.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
-    "cyme.features.diagnosis.duty.DIAGNOSIS_PERIOD_S": 900.0,
-    "cyme.features.alerts.duty.ALERT_CHECK_PERIOD_S": 900.0,
+    "cyme.features.diagnosis.loop.DIAGNOSIS_PERIOD_S": 900.0,
+    "cyme.features.alerts.loop.ALERT_CHECK_PERIOD_S": 900.0,
     "cyme.monitoring.collector.JUDGE_PERIOD_S": 300.0,
     "cyme.monitoring.queues.JUDGE_PERIOD_S": 300.0,
     "cyme.monitoring.queue_poller.WANTED_PERIOD_S": 60.0,
     "cyme.monitoring.queue_poller.BUSY_PERIOD_S": 60.0,
     "cyme.monitoring.queue_poller.IDLE_PERIOD_S": 60.0,
-    "cyme.features.settling.duty.SETTLING_PERIOD_S": 20.0,
+    "cyme.features.settling.loop.SETTLING_PERIOD_S": 20.0,
     "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
     # Only the reports on performance read these runs.
     "cyme.monitoring.history.history.TaskHistory.note_run": lambda *_: None,

@@ -35,13 +35,13 @@ from cyme.models.access import Clearance, Role
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.fields import Shown
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import (
     LIMIT_MAX,
     TaskFilter,
 )
 from cyme.monitoring.listing.merging import TaskList
 from cyme.monitoring.listing.orders import TaskOrder
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
@@ -348,7 +348,7 @@ class TasksResource(Resource):
             **hidden,
         )
 
-    def _notes_on_values(self, req: ApiRequest, seen: TaskSighting) -> dict[str, str | None]:
+    def _notes_on_values(self, req: ApiRequest, seen: TaskSnapshot) -> dict[str, str | None]:
         is_viewer = not req.caller.sees_values
         why = _NOT_FOR_VIEWERS if is_viewer else self._service.task_reports.why_without_values(seen)
         lacks_arguments = is_viewer or not (seen.args or seen.kwargs)
@@ -380,7 +380,7 @@ def _attempts(attempts: Sequence[Attempt], *, shows_tracebacks: bool) -> list[At
 
 def with_task_masks(service: Service, app: str, task: str, outcome: TaskOutcome) -> TaskOutcome:
     """Return an outcome with the masks that the task's stored values have."""
-    seen = service.task_reports.sighting(task)
+    seen = service.task_reports.snapshot(task)
     mask = service.telemetry.values.mask_of(app, seen.instance if seen else None)
     return masked_outcome(outcome, seen, mask)
 

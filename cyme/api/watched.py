@@ -12,7 +12,7 @@ import falcon
 
 from cyme.api.operations import ApiRequest
 from cyme.errors import Conflict
-from cyme.features.watching.duty import Watching
+from cyme.features.watching.loop import Watching
 from cyme.models.releases import PLATFORM_ADVICE
 from cyme.text.words import listed
 

@@ -186,7 +186,7 @@ class WorkflowsResource(Resource):
         reports = self._service.task_reports
         if not (req.caller.sees_values and reports.keeps_arguments()):
             return fields
-        tasks = reports.sightings(list(filter(None, uuids))[:WITH_ARGUMENTS_MAX])
+        tasks = reports.snapshots(list(filter(None, uuids))[:WITH_ARGUMENTS_MAX])
         own = (each for each in tasks.values() if req.caller.app in {None, "", each.app})
         return fields | {each.uuid: {"args": each.args, "kwargs": each.kwargs} for each in own}
 

@@ -164,7 +164,7 @@ class KnownApplications:
     def __call__(self, instance: Instance | None, app: App | None) -> Application | None:
         if not any(each is not None and each.spec.application_name for each in (instance, app)):
             return None
-        # Several duties ask for every instance of the cluster every few seconds.
+        # Several loops ask for every instance of the cluster every few seconds.
         user = app.name if app else "", instance.name if instance else ""
         records = (instance, app, self._records.release(user[0]))
         now = self._clock.monotonic()

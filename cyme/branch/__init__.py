@@ -1,7 +1,7 @@
 """The executables: options, start-up, signals, and the wiring of all parts.
 
 ``wiring`` is the table of contents of a start. It builds each part after the parts that it uses.
-Four pairs of parts need each other; ``circles`` names them and gives the reasons.
+Four pairs of parts need each other; ``late_binding`` names them and gives the reasons.
 
 No code assigns an attribute of another part; it calls a method of that part. A plain record of
 state, such as the supervisor's ``ManagedInstance``, is not a part, and its owner changes its

@@ -48,7 +48,7 @@ def sender_of(url: str, *, secret: bytes | None) -> HttpSender:
 
 
 def ping_of(url: str, obstacle: Callable[[], str]) -> Ping:
-    """Return the duty that pings a URL. Every service for such pings accepts a GET."""
+    """Return the loop that pings a URL. Every service for such pings accepts a GET."""
     proxy = proxy_for(url, proxy_variables())
     return Ping(HttpSender(url, secret=None, proxy=proxy, method="GET"), obstacle)
 

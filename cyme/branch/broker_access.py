@@ -10,8 +10,8 @@ from msgspec import Struct
 from cyme.application.known import KnownApplications
 from cyme.branch.access import AccessTo, BrokerAccess
 from cyme.branch.base import Base
-from cyme.branch.circles import Serializers
 from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
+from cyme.branch.late_binding import Serializers
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.machine import LocalMachine
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S

@@ -13,7 +13,6 @@ from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
 from cyme.branch.alerting import sender_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
-from cyme.branch.circles import OpenAlerts
 from cyme.branch.containers import WorkersReadiness, is_workers_container
 from cyme.branch.directory import (
     ALERT_TARGETS_FILE,
@@ -24,7 +23,8 @@ from cyme.branch.directory import (
     OUTLIVED_FILE,
     TASKS_FILE,
 )
-from cyme.branch.hosting_circles import OwnWorkersCircle
+from cyme.branch.hosting_binding import LateOwnWorkers
+from cyme.branch.late_binding import OpenAlerts
 from cyme.branch.machine import LocalMachine
 from cyme.branch.watched import watched_parameters
 from cyme.brokers.keys import NamespaceOf
@@ -32,7 +32,7 @@ from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.stored_rules import open_rules
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.limits.duty import LimitFiles
+from cyme.features.limits.loop import LimitFiles
 from cyme.features.mutes.shared import SharedMutes
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
@@ -63,7 +63,7 @@ def service_parts(
     namespace_of: NamespaceOf,
     broker_parts: BrokerParts,
     cancelled: CancelledTasks,
-    own_workers: OwnWorkersCircle,
+    own_workers: LateOwnWorkers,
     unsent_runs: UnsentRuns,
     open_alerts: OpenAlerts,
     alert_secret: bytes | None,

@@ -14,13 +14,13 @@ from cyme.application.loader import ApplicationLoader
 from cyme.application.logins import LoginMonitor
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts, start_brokers
-from cyme.branch.circles import AlertsCircle, SerializersCircle
 from cyme.branch.directory import (
     APPLICATIONS_DIR,
 )
-from cyme.branch.duties import Duties, make_duties
-from cyme.branch.hosting_circles import MembersCircle, OwnWorkersCircle, ReportsCircle
+from cyme.branch.hosting_binding import LateMembers, LateOwnWorkers, LateReports
+from cyme.branch.late_binding import LateAlerts, LateSerializers
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
+from cyme.branch.loops import Loops, make_loops
 from cyme.branch.service_parts import open_feature_files, service_parts
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.brokers.connection.connections import take_refused_logins
@@ -39,7 +39,7 @@ class Places(Struct, frozen=True, kw_only=True):
     #: For parts of the watching half that start after the workers, but stop after them too.
     after_workers: ShutdownStack
     workers: ShutdownStack
-    duties: ShutdownStack
+    loops: ShutdownStack
     leaving: ShutdownStack
 
 
@@ -53,27 +53,27 @@ class WatchingHalf(Struct, frozen=True, kw_only=True):
     namespaces: Namespaces
     broker_parts: BrokerParts
     service: Service
-    duties: Duties
+    loops: Loops
     alert_secret: bytes | None
-    members: MembersCircle
-    own_workers: OwnWorkersCircle
-    reports: ReportsCircle
+    members: LateMembers
+    own_workers: LateOwnWorkers
+    reports: LateReports
     places: Places
 
 
 def build_watching_half(
     base: Base,
     info: BranchInfo,
-    members: MembersCircle,
+    members: LateMembers,
     alert_secret: bytes | None,
     start_hosting: Callable[[], None],
 ) -> WatchingHalf:
     """Build the parts, and start those that workers need. None of them asks another branch yet."""
     lifetimes = base.lifetimes
-    serializers = SerializersCircle()
-    open_alerts = AlertsCircle()
-    own_workers = OwnWorkersCircle()
-    reports = ReportsCircle()
+    serializers = LateSerializers()
+    open_alerts = LateAlerts()
+    own_workers = LateOwnWorkers()
+    reports = LateReports()
     peers = Peers(members, base.branch_id)
 
     cluster = lifetimes.reserve()
@@ -104,10 +104,10 @@ def build_watching_half(
         alert_secret=alert_secret,
     )
     service = Service(parts, start_hosting)
-    serializers.close(service.own_serializers)
+    serializers.bind(service.own_serializers)
     lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
 
-    duties = make_duties(
+    loops = make_loops(
         base,
         service,
         broker_parts=broker_parts,
@@ -115,12 +115,12 @@ def build_watching_half(
         unsent_runs=unsent_runs,
         hosting=reports,
     )
-    open_alerts.close(duties.alerts)
+    open_alerts.bind(loops.alerts)
     places = Places(
         cluster=cluster,
         after_workers=after_workers,
         workers=workers,
-        duties=ShutdownStack(lambda: False),
+        loops=ShutdownStack(lambda: False),
         leaving=ShutdownStack(lambda: False),
     )
     return WatchingHalf(
@@ -131,7 +131,7 @@ def build_watching_half(
         namespaces=namespaces,
         broker_parts=broker_parts,
         service=service,
-        duties=duties,
+        loops=loops,
         alert_secret=alert_secret,
         members=members,
         own_workers=own_workers,
@@ -154,7 +154,7 @@ def _start_applications(base: Base) -> KnownApplications:
 
 
 def _namespaces(base: Base, applications: KnownApplications) -> Namespaces:
-    """Return the namespaces. Until they start with the duties, each key is its own namespace."""
+    """Return the namespaces. Until they start with the loops, each key is its own namespace."""
     return Namespaces(
         identify=partial(identify_namespaces, base.branch_id),
         records=base.records,

@@ -7,8 +7,8 @@ module                  what it builds
 ``watching_half``       the parts that observe and steer, from the next three modules
 ``broker_access``       the adapters of brokers
 ``service_parts``       the parts that the use cases work with
-``duties``              the work that a branch does without a request
-``circles``             the places where two parts need each other, with the reasons
+``loops``              the work that a branch does without a request
+``late_binding``             the places where two parts need each other, with the reasons
 ``lone_watch``          the decision whether the hosting half is needed
 ``hosting_start``       the start of that half in a watch that runs
 ``hosting.half``        the cluster, the supervisor and their use cases
@@ -35,9 +35,8 @@ from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import host_names, is_loopback, on_network
 from cyme.branch.default_broker import why_silent
-from cyme.branch.duties import start_duties
 from cyme.branch.history.search import History
-from cyme.branch.hosting_circles import MembersCircle
+from cyme.branch.hosting_binding import LateMembers
 from cyme.branch.hosting_start import HostingStart, load_hosting
 from cyme.branch.http_access import access_policy, check_access, with_app_tokens
 from cyme.branch.lone_watch import (
@@ -46,6 +45,7 @@ from cyme.branch.lone_watch import (
     past_needs_hosting,
     settings_need_hosting,
 )
+from cyme.branch.loops import start_loops
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.single_branch import SingleBranch, own_info
 from cyme.branch.watched import check_watchable
@@ -108,7 +108,7 @@ def start_branch(
     base = replace(open_base(loaded, lifetimes, kept, history), outside_store=outside_store)
     lag = HubLag()
     info = own_info(base, on_network(listening))
-    members = MembersCircle(SingleBranch(info, settings.cluster, base.records, lambda: lag.lag_s))
+    members = LateMembers(SingleBranch(info, settings.cluster, base.records, lambda: lag.lag_s))
     late = HostingStart(base, lambda half: _start_late(half, watching, on_halt))
     watching = build_watching_half(base, info, members, secret, late.require)
     service = watching.service
@@ -124,17 +124,17 @@ def start_branch(
     _start_sharing_tokens(base, service)
     # The first choice of the event leaders needs the brokers that applications name.
     lifetimes.step("", service.applications.learn_briefly)
-    start_duties(base, service, watching.namespaces, watching.duties, watching.places.after_workers)
-    lifetimes.at_end(watching.places.duties.stop)
+    start_loops(base, service, watching.namespaces, watching.loops, watching.places.after_workers)
+    lifetimes.at_end(watching.places.loops.stop)
     if hosting is not None:
-        hosting.start_duties()
+        hosting.start_loops()
     else:
         lifetimes.run(lag)
         lifetimes.run(late)
 
     if apply is not None:
         lifetimes.step("applying the fleet file", partial(apply, service, lifetimes))
-    lifetimes.run(watching.duties.scheduler)  # only now, as the file may have removed a schedule
+    lifetimes.run(watching.loops.scheduler)  # only now, as the file may have removed a schedule
     if listening is not None:
         _serve(watching, hosting, listening, tls)
     lifetimes.at_end(watching.places.leaving.stop)
@@ -159,7 +159,7 @@ def _start_late(
     try:
         hosting.start()
         hosting.wait_joined()
-        hosting.start_duties()
+        hosting.start_loops()
     except CymeError as exc:  # some parts run, and only a stop ends them
         on_halt(exc if isinstance(exc, StartupError) else StartupError(exc.detail))
         raise
@@ -262,7 +262,7 @@ def _measures(watching: WatchingHalf) -> BranchMeasures:
             commits=database.groups,
             busy_s=database.busy_s,
         ),
-        schedules=watching.duties.runs.measures(),
-        leases=len(watching.duties.scheduler.held()),
+        schedules=watching.loops.runs.measures(),
+        leases=len(watching.loops.scheduler.held()),
     )
     return watching.reports.with_measures(measures)

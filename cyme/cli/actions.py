@@ -20,7 +20,7 @@ from cyme.text.durations import duration_text
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import Instances
 
 #: Kinds whose names are unique only within an app.
@@ -30,7 +30,7 @@ MOVE_TIMEOUT_S = 140.0
 
 
 def create(
-    session: Session,
+    session: CommandSession,
     kind: ResourceKind[Any],
     name: str | None,
     members: Mapping[str, Any],
@@ -76,7 +76,7 @@ def create(
 
 
 def change(
-    session: Session,
+    session: CommandSession,
     kind: ResourceKind[Any],
     app: str,
     name: str,
@@ -103,7 +103,9 @@ def change(
     return written
 
 
-def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool = False) -> None:
+def delete(
+    session: CommandSession, kind: ResourceKind[Any], name: str, *, force: bool = False
+) -> None:
     """Delete an app or an object of an app."""
     stop_timeout_s = session.given.stop_timeout_s
     app = name
@@ -130,7 +132,7 @@ def delete(session: Session, kind: ResourceKind[Any], name: str, *, force: bool 
         _report_queue_deletion(session, app, name, answer)
 
 
-def _report_queue_deletion(session: Session, app: str, name: str, answer: OkInfo) -> None:
+def _report_queue_deletion(session: CommandSession, app: str, name: str, answer: OkInfo) -> None:
     for group in answer.ended_policies:
         session.info(f"The scaling policy of the group {group} is deleted with it.")
     if waiting := for_limits(session, app, name):
@@ -139,7 +141,7 @@ def _report_queue_deletion(session: Session, app: str, name: str, answer: OkInfo
         raise CommandFailed(f"The queue {name} will come back.", Exit.PARTLY)
 
 
-def for_limits(session: Session, app: str, queue: str) -> str:
+def for_limits(session: CommandSession, app: str, queue: str) -> str:
     """Describe the tasks of a queue that wait for a limit; empty if none do."""
     try:
         count = limited(limits_of(session, app), queue=queue)
@@ -151,13 +153,13 @@ def for_limits(session: Session, app: str, queue: str) -> str:
     return f"{counted(count, 'task')} of the queue {queue} {verb} for a limit." if count else ""
 
 
-def warn_of_deletion(session: Session, app: str) -> None:
+def warn_of_deletion(session: CommandSession, app: str) -> None:
     """Say what the deletion of an app would leave at its broker, and what it would delete there."""
     for each in filter(None, (_deleted_copies(session, app), left_at_broker(session, app))):
         session.warn(each)
 
 
-def _deleted_copies(session: Session, app: str) -> str:
+def _deleted_copies(session: CommandSession, app: str) -> str:
     try:
         count = session.client.apps.of(app).copies().count
     except ClientError:
@@ -170,7 +172,7 @@ def _deleted_copies(session: Session, app: str) -> str:
     return f"{text} Cyme cannot count them now." if count is None else text
 
 
-def left_at_broker(session: Session, app: str) -> str:
+def left_at_broker(session: CommandSession, app: str) -> str:
     """Describe the tasks that wait for an app's limits, before its deletion; empty if none do."""
     try:
         count = limited(limits_of(session, app))
@@ -184,7 +186,7 @@ def left_at_broker(session: Session, app: str) -> str:
     return many if count else ""
 
 
-def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> ConsumerRow:
+def set_consumer(session: CommandSession, name: str, queue: str, *, consumes: bool) -> ConsumerRow:
     """Make an instance start or stop consuming from a queue."""
     app = app_of(session, name)
     consumers = session.client.apps.of(app).instances.of(name).consumers
@@ -197,13 +199,13 @@ def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> 
     return ConsumerRow({"app": app, "instance": name, "queue": queue})
 
 
-def set_limits(session: Session, name: str, limits: Mapping[str, int]) -> ConcurrencyInfo:
+def set_limits(session: CommandSession, name: str, limits: Mapping[str, int]) -> ConcurrencyInfo:
     """Set the limits of an instance's concurrency, and return them."""
     instances = session.client.apps.of(app_of(session, name)).instances
     return instances.autoscale(name, limits, nowait=session.given.nowait)
 
 
-def start(session: Session, row: InstanceInfo) -> None:
+def start(session: CommandSession, row: InstanceInfo) -> None:
     """Start an instance. Also try again if it is disabled or in backoff."""
     model = _instances_beside(session, row).of(row.name)
     if not row.is_enabled:
@@ -213,7 +215,7 @@ def start(session: Session, row: InstanceInfo) -> None:
     session.info(f"The instance {row.name} will start.")
 
 
-def stop(session: Session, row: InstanceInfo) -> None:
+def stop(session: CommandSession, row: InstanceInfo) -> None:
     """Stop an instance until it is started, and report the tasks that its worker finishes."""
     name = row.name
     stop_timeout_s = session.given.stop_timeout_s
@@ -224,21 +226,21 @@ def stop(session: Session, row: InstanceInfo) -> None:
     _report_end(session, name, answer, "stop", what)
 
 
-def restart(session: Session, row: InstanceInfo) -> None:
+def restart(session: CommandSession, row: InstanceInfo) -> None:
     name = row.name
     instances = _instances_beside(session, row)
     answer = instances.restart(name, stop_timeout=session.given.stop_timeout_s)
     _report_end(session, name, answer, "restart", "restarts")
 
 
-def _report_end(session: Session, name: str, answer: OkInfo, verb: str, what: str) -> None:
+def _report_end(session: CommandSession, name: str, answer: OkInfo, verb: str, what: str) -> None:
     """Report that the worker of an instance ends, with the branch's note about it."""
     session.info(f"The instance {name} {what}.{_note_on_tasks(session, answer, verb)}")
     if answer.note:
         session.warn(answer.note)
 
 
-def _note_on_tasks(session: Session, answer: OkInfo, verb: str) -> str:
+def _note_on_tasks(session: CommandSession, answer: OkInfo, verb: str) -> str:
     """Describe what happens to the tasks of a worker that ends; empty if it runs none."""
     tasks = answer.tasks
     if not tasks:
@@ -255,7 +257,7 @@ def _note_on_tasks(session: Session, answer: OkInfo, verb: str) -> str:
     return f" Its worker finishes {running}; 'cyme {verb}' with --stop-timeout 0 drops {them}."
 
 
-def move(session: Session, name: str, branch: str | None) -> InstanceInfo:
+def move(session: CommandSession, name: str, branch: str | None) -> InstanceInfo:
     """Move an instance. Without ``branch``, the cluster chooses a suitable one."""
     before = instance(session, name)
     timeout_s = session.given.timeout_s or MOVE_TIMEOUT_S
@@ -270,7 +272,7 @@ def move(session: Session, name: str, branch: str | None) -> InstanceInfo:
 
 
 def each_of(
-    session: Session,
+    session: CommandSession,
     things: Sequence[Any],
     action: Callable[[Any], object],
     *,
@@ -302,11 +304,11 @@ def each_of(
     return codes[0] if codes else Exit.OK
 
 
-def app_of(session: Session, instance_name: str) -> str:
+def app_of(session: CommandSession, instance_name: str) -> str:
     return session.given.app or instance(session, instance_name).app
 
 
-def _instances_beside(session: Session, row: InstanceInfo) -> Instances:
+def _instances_beside(session: CommandSession, row: InstanceInfo) -> Instances:
     """Return the instances of the app that an instance belongs to."""
     return session.client.apps.of(row.app).instances
 
@@ -315,5 +317,5 @@ def _called(kind: ResourceKind[Any], app: str, name: str) -> str:
     return f"{kind.singular} {name}{f' of the app {app}' if kind in _NAMED_IN_APP else ''}"
 
 
-def _done(session: Session, text: str, more: str = "") -> None:
+def _done(session: CommandSession, text: str, more: str = "") -> None:
     session.info((f"{text[:-1]}, or will be soon." if session.given.nowait else text) + more)

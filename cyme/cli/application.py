@@ -17,7 +17,7 @@ from cyme.client.replies.releases import ApplicationInfo, CodeInfo, SettingInfo
 from cyme.client.replies.workers import AppInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 _SETTINGS: Sequence[Column[SettingInfo]] = (
     column("SETTING", lambda it: it.name),
@@ -42,13 +42,13 @@ _ORDERS = {
 }
 
 
-def warnings_of(session: Session, app: AppInfo) -> Sequence[str]:
+def warnings_of(session: CommandSession, app: AppInfo) -> Sequence[str]:
     """Return why an app's application cannot run, or may behave unexpectedly."""
     is_asked = (app.celery_app or app.worker_command) and not session.given.nowait
     return _notes(_read(session, app.name)) if is_asked else ()
 
 
-def lines_of(session: Session, app: str) -> Iterator[str]:
+def lines_of(session: CommandSession, app: str) -> Iterator[str]:
     """Yield the settings, queues and tasks of an app's application."""
     application = _read(session, app)
     if application is None:
@@ -89,7 +89,7 @@ def _notes(application: ApplicationInfo | None) -> Sequence[str]:
     ]
 
 
-def _read(session: Session, app: str) -> ApplicationInfo | None:
+def _read(session: CommandSession, app: str) -> ApplicationInfo | None:
     application: ApplicationInfo | None = None
     with suppress(ClientError):  # the app may have no application
         application = session.client.apps.of(app).application()

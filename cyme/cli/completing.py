@@ -13,7 +13,7 @@ from cyme.errors import CymeError
 
 if TYPE_CHECKING:
     from cyme.cli.kinds import ResourceKind
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import App, Client
 
 #: A completion must feel immediate.
@@ -27,10 +27,10 @@ _HARMLESS = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]*", re.ASCII)
 
 def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
     """Return the names of a kind that start with ``incomplete``."""
-    from cyme.cli.session import Session  # noqa: PLC0415 - only to complete names
+    from cyme.cli.session import CommandSession  # noqa: PLC0415 - only to complete names
 
     quick = {"timeout_s": COMPLETION_TIMEOUT_S, "loglevel": None, "logfile": None}
-    session = Session(Given(**given_in(ctx).values | quick))
+    session = CommandSession(Given(**given_in(ctx).values | quick))
     try:
         all_names = [str(each) for each in _all(session, kind)]
     except (CymeError, OSError, ValueError):
@@ -66,7 +66,7 @@ def typed_words(
     )
 
 
-def _all(session: Session, kind: str) -> Iterable[str]:
+def _all(session: CommandSession, kind: str) -> Iterable[str]:
     if kind == "context":
         from cyme.client.contexts import read_config  # noqa: PLC0415 - rarely completed
 

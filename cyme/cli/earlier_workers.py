@@ -17,7 +17,7 @@ from cyme.client.errors import ClientError
 from cyme.client.replies.workers import EarlierWorkerInfo, FinishingTaskInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 class _Task(FinishingTaskInfo):
@@ -33,7 +33,7 @@ _TASKS: Sequence[Column[_Task]] = (
 )
 
 
-def lines_of(session: Session, instance: str) -> Iterator[str]:
+def lines_of(session: CommandSession, instance: str) -> Iterator[str]:
     """Yield the earlier workers of an instance and their tasks; nothing if it has none."""
     workers: Sequence[EarlierWorkerInfo] = ()
     with suppress(ClientError):  # the rest of the description does not depend on them
@@ -49,7 +49,7 @@ def lines_of(session: Session, instance: str) -> Iterator[str]:
         yield from table(session, _TASKS, tasks[:_TASKS_MAX], indent="  ")
 
 
-def end(session: Session, words: Sequence[str]) -> int:
+def end(session: CommandSession, words: Sequence[str]) -> int:
     """End earlier workers. ``words`` are an instance and, optionally, the pids to end."""
     if not words or not all(word.isascii() and word.isdigit() for word in words[1:]):
         raise BadUsage("Use: cyme delete earlier-workers INSTANCE [PID]...")

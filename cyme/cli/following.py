@@ -18,7 +18,7 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.workers import instances_app
 from cyme.cli.rows import AnyRow
-from cyme.cli.session import AWAY, Session
+from cyme.cli.session import AWAY, CommandSession
 from cyme.cli.text.columns import state
 from cyme.cli.text.tables import Row, Table
 from cyme.client.info import plain
@@ -50,7 +50,7 @@ _RESTLESS = frozenset(
 _Rows = Mapping[tuple[object, ...], Row]
 
 
-def watch_rows(session: Session, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
+def watch_rows(session: CommandSession, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
     """Print the rows of a kind, and each that changes, until Ctrl-C."""
     if kind is kinds.EVENTS:
         instances = ",".join(row_filter.names) or None
@@ -68,7 +68,7 @@ def watch_rows(session: Session, kind: ResourceKind[Any], row_filter: RowFilter)
         seen = now
 
 
-def follow_events(session: Session, query: Mapping[str, Any]) -> None:
+def follow_events(session: CommandSession, query: Mapping[str, Any]) -> None:
     """Print events as they happen, until Ctrl-C."""
     print_more = printer(session, kinds.EVENTS)
     reported = 0
@@ -84,7 +84,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
 
 
 def _as_they_change(
-    session: Session, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
+    session: CommandSession, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
 ) -> Iterator[_Rows]:
     """Yield all rows whenever some may have changed. The limit applies to every poll."""
     if kind in _STREAMED and row_filter.queue is None:  # its rows lack the queues of applications
@@ -102,7 +102,7 @@ def _as_they_change(
 
 
 def _streamed(
-    session: Session, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
+    session: CommandSession, kind: ResourceKind[Any], row_filter: RowFilter, rows: _Rows
 ) -> Iterator[_Rows]:
     now = dict(rows)
     app = instances_app(session, row_filter) if kind is kinds.INSTANCES else None
@@ -145,7 +145,7 @@ def _what_matters(row: Row | None) -> str:
     return json.dumps(plain(row and {name: row[name] for name in row if name not in ignored}))
 
 
-def printer(session: Session, kind: ResourceKind[Any]) -> Callable[[Sequence[Row]], None]:
+def printer(session: CommandSession, kind: ResourceKind[Any]) -> Callable[[Sequence[Row]], None]:
     """Return a function that prints rows as they arrive. Columns grow to fit them."""
     form = form_of(session)
     columns = list(kind.columns_for(wide=form.name == "wide"))

@@ -8,7 +8,7 @@ from typing import Any
 
 from cyme.cli.parameters import json_or_text
 from cyme.cli.rows import infos
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.info import TypedInfo
 from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.models.variables import ALL_VARIABLES
@@ -26,7 +26,7 @@ def env_hint(instance: InstanceInfo) -> str:
     return f"it gets no variable of its app; '{command}' adds them"
 
 
-def warn_of_overrides(session: Session, app: AppInfo, members: Mapping[str, Any]) -> None:
+def warn_of_overrides(session: CommandSession, app: AppInfo, members: Mapping[str, Any]) -> None:
     """Warn of instances that override a changed parameter; ``app`` is as before the change."""
     if session.given.nowait:
         return
@@ -42,7 +42,7 @@ def warn_of_overrides(session: Session, app: AppInfo, members: Mapping[str, Any]
 
 
 def _warn_of_variables(
-    session: Session,
+    session: CommandSession,
     rows: list[InstanceInfo],
     before: Mapping[str, str],
     given: Mapping[str, str] | str,
@@ -57,7 +57,7 @@ def _warn_of_variables(
 
 
 def warn_of_replaced(
-    session: Session, rows: Sequence[TypedInfo], members: Mapping[str, Any]
+    session: CommandSession, rows: Sequence[TypedInfo], members: Mapping[str, Any]
 ) -> None:
     """Warn if new parameters of instances leave out parts of their app's."""
     # Labels that are given one by one are a mapping, which includes the app's.

@@ -12,16 +12,16 @@ from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 from cyme.text.words import does, listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def warn_of_deletion(session: Session, app: str, queues: Collection[str]) -> None:
+def warn_of_deletion(session: CommandSession, app: str, queues: Collection[str]) -> None:
     """Warn before some queues of an app are deleted by force."""
     with suppress(ClientError):  # the deletion reports an error of the branch
         warn(session, infos(session.client.apps.of(app).instances.all()), queues)
 
 
-def warn_of_cancel(session: Session, instance: str, queues: Collection[str] | None) -> None:
+def warn_of_cancel(session: CommandSession, instance: str, queues: Collection[str] | None) -> None:
     """Warn before an instance stops consuming from some of its queues, or from all (None)."""
     with suppress(ClientError):  # as above
         warn(session, [session.client.instances.get(instance).info], queues)
@@ -33,7 +33,7 @@ def application_of(row: WorkerInfo) -> str | None:
 
 
 def warn(
-    session: Session, rows: Iterable[InstanceInfo], lost: Collection[str] | None = None
+    session: CommandSession, rows: Iterable[InstanceInfo], lost: Collection[str] | None = None
 ) -> None:
     """Warn of the instances of one app that lose some queues, or all (None), and keep none."""
     left = [

@@ -16,10 +16,10 @@ from cyme.client.addresses import LOOPBACK, address_of
 from cyme.runtime.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def with_absolute_paths(session: Session, members: Mapping[str, Any]) -> dict[str, Any]:
+def with_absolute_paths(session: CommandSession, members: Mapping[str, Any]) -> dict[str, Any]:
     """Return parameters with their paths as the user's shell means them.
 
     Symbolic links stay: a deploy moves them, and they lead out of a virtual environment.
@@ -43,7 +43,7 @@ def with_absolute_paths(session: Session, members: Mapping[str, Any]) -> dict[st
     return parameters
 
 
-def _is_branch_here(session: Session) -> bool:
+def _is_branch_here(session: CommandSession) -> bool:
     if session.given.local:
         return True
     here = {*LOOPBACK, socket.gethostname().lower()}

@@ -5,7 +5,7 @@ A new command needs a line in ``cyme.cli.catalogue``, and a function like this i
 
     @command("undrain", "Have a drained branch take instances again.")
     @click.argument("branch", type=BRANCH)
-    def undrain(session: Session, branch: str) -> None:
+    def undrain(session: CommandSession, branch: str) -> None:
         session.client.branch_of(branch).undrain()
         session.info(f"The branch {branch} takes instances again.")
 
@@ -29,7 +29,7 @@ from cyme.text.repeated_options import overridden
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 Decorator = Callable[[Any], Any]
 
@@ -42,12 +42,12 @@ CONTEXT_SETTINGS: dict[str, Any] = {
 }  # fmt: skip
 
 
-def session_in(ctx: click.Context) -> Session:
-    from cyme.cli.session import Session  # noqa: PLC0415 - the help of a command needs none
+def session_in(ctx: click.Context) -> CommandSession:
+    from cyme.cli.session import CommandSession  # noqa: PLC0415 - the help of a command needs none
 
-    session: Session | None = ctx.meta.get("cyme.cli.session")
+    session: CommandSession | None = ctx.meta.get("cyme.cli.session")
     if session is None:
-        session = ctx.meta["cyme.cli.session"] = Session(given_in(ctx))
+        session = ctx.meta["cyme.cli.session"] = CommandSession(given_in(ctx))
         ctx.find_root().call_on_close(session.close)
     return session
 

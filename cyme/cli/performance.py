@@ -11,7 +11,7 @@ import click
 from cyme.cli import kinds
 from cyme.cli.options import option
 from cyme.cli.printing import table
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import age, column, number
@@ -72,7 +72,7 @@ NAMES: kinds.ResourceKind[RankedNameInfo] = kinds.ResourceKind(
 )  # fmt: skip
 
 
-def warn_of_missing(session: Session, reply: RankingInfo | NamePerformanceInfo) -> None:
+def warn_of_missing(session: CommandSession, reply: RankingInfo | NamePerformanceInfo) -> None:
     if reply.missing:
         branches = listed(reply.missing)
         session.warn(f"The figures lack the part of {branches}: no answer.")
@@ -84,7 +84,7 @@ def regression_lines(regressions: list[RegressionInfo]) -> Iterator[str]:
         yield f"'cyme rank --by change' shows {more} more."
 
 
-def warn_of_regressions(session: Session, release: ReleaseInfo) -> None:
+def warn_of_regressions(session: CommandSession, release: ReleaseInfo) -> None:
     """Name the tasks that a release has made clearly slower or larger."""
     with suppress(ClientError):  # the release is done, even if this request fails
         every = session.patient_client.performance.regressions(app=release.app).regressions
@@ -93,7 +93,7 @@ def warn_of_regressions(session: Session, release: ReleaseInfo) -> None:
             session.warn(line)
 
 
-def lines_of(session: Session, name: NamePerformanceInfo, span: str) -> Iterator[str]:
+def lines_of(session: CommandSession, name: NamePerformanceInfo, span: str) -> Iterator[str]:
     """Yield the description of one task name."""
     of_app = f" of the app {name.app}" if name.app else ""
     yield session.painted(f"task {one_line(name.name)}{of_app}, in the last {span}", Paint.BOLD)
@@ -127,7 +127,7 @@ class _Measure(NamedTuple):
         return self.sums if isinstance(self.sums, DistributionInfo) else None
 
 
-def _figures(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+def _figures(session: CommandSession, name: NamePerformanceInfo) -> Iterator[str]:
     measures = (
         _Measure("waiting", name.wait_s, _seconds),
         _Measure("running", name.run_s, _seconds),
@@ -150,7 +150,7 @@ def _figures(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
         yield "  Set task_send_sent_event = True in the programs that send tasks."
 
 
-def _histogram(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+def _histogram(session: CommandSession, name: NamePerformanceInfo) -> Iterator[str]:
     bars = [each for each in name.histograms.run_s if each.runs]
     if len(bars) > 1:
         most = max(each.runs for each in bars)
@@ -164,7 +164,7 @@ def _histogram(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
         yield from table(session, columns, bars, indent="  ")
 
 
-def _releases(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
+def _releases(session: CommandSession, name: NamePerformanceInfo) -> Iterator[str]:
     if name.compared:
         columns: list[Column[ReleaseSummaryInfo]] = [
             column("RELEASE", lambda it: it.release or "before the first"),
@@ -181,7 +181,7 @@ def _releases(session: Session, name: NamePerformanceInfo) -> Iterator[str]:
 
 
 def _extremes(
-    session: Session, title: str, runs: Sequence[ExtremeInfo], write: Callable[[float], str]
+    session: CommandSession, title: str, runs: Sequence[ExtremeInfo], write: Callable[[float], str]
 ) -> Iterator[str]:
     if runs:
         columns: list[Column[ExtremeInfo]] = [

@@ -22,7 +22,7 @@ from cyme.client.replies.workers import InstanceInfo
 from cyme.text.words import counted, does, listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import GroupScaling, Scaling
 
 #: The sorted queues of a group; None for the whole app.
@@ -42,7 +42,7 @@ def is_transient(row: InstanceInfo) -> bool:
     return scaler.is_added(row) or bool(row.scaling and row.scaling.until)
 
 
-def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, Any]) -> None:
+def set_policy(session: CommandSession, app: str, group: Group, changes: Mapping[str, Any]) -> None:
     before = policies_of(session, app)
     if "max" not in changes and not (policy_of(before) or policy_of(before, group)):
         raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
@@ -61,12 +61,14 @@ def set_policy(session: Session, app: str, group: Group, changes: Mapping[str, A
         print_data(session, policy)
 
 
-def _scaling_of(session: Session, app: str, group: Group) -> Scaling | GroupScaling:
+def _scaling_of(session: CommandSession, app: str, group: Group) -> Scaling | GroupScaling:
     scaling = session.client.apps.of(app).scaling
     return scaling if group is None else scaling.group(group)
 
 
-def _explain_group(session: Session, policy: ScalingInfo, of_app: ScalingInfo | None) -> None:
+def _explain_group(
+    session: CommandSession, policy: ScalingInfo, of_app: ScalingInfo | None
+) -> None:
     """Warn of the ways in which a group's policy may differ from what its author expects."""
     queues = set(policy.queues)
     consumed = session.client.consumed_queues()
@@ -88,7 +90,7 @@ def _explain_group(session: Session, policy: ScalingInfo, of_app: ScalingInfo | 
     )
 
 
-def _warn_of_own(session: Session, rows: Sequence[InstanceInfo], least: int) -> None:
+def _warn_of_own(session: CommandSession, rows: Sequence[InstanceInfo], least: int) -> None:
     own = [row.name for row in rows if row.is_enabled and not is_transient(row)]
     if len(own) > least:
         session.warn(
@@ -97,7 +99,7 @@ def _warn_of_own(session: Session, rows: Sequence[InstanceInfo], least: int) -> 
         )
 
 
-def end(session: Session, app: str, group: Group) -> None:
+def end(session: CommandSession, app: str, group: Group) -> None:
     policies = policies_of(session, app)
     groups = [",".join(each.queues) for each in policies if each.queues]
     if group is None:
@@ -121,7 +123,7 @@ def end(session: Session, app: str, group: Group) -> None:
     session.info(f"The group {name} {then}.")
 
 
-def switch(session: Session, app: str, *, pauses: bool, for_s: float | None) -> None:
+def switch(session: CommandSession, app: str, *, pauses: bool, for_s: float | None) -> None:
     """Pause or resume the scaling of an app."""
     policies = policies_of(session, app)
     if not policies:
@@ -134,7 +136,7 @@ def switch(session: Session, app: str, *, pauses: bool, for_s: float | None) -> 
         session.info(f"The scaling of {app} is not paused.")
 
 
-def show(session: Session, app: str, group: Group) -> None:
+def show(session: CommandSession, app: str, group: Group) -> None:
     policies = policies_of(session, app)
     demand = session.client.apps.of(app).scaling.wanted()
     policy = policy_of(policies)

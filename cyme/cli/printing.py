@@ -21,7 +21,7 @@ from cyme.client.replies.cluster import MissingPeriodInfo
 from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: These have a line for each item of a list.
 EXPORTS = ("csv", "jsonl")
@@ -42,7 +42,7 @@ class Form(NamedTuple):
         return self.name in {"table", "wide"}
 
 
-def form_of(session: Session) -> Form:
+def form_of(session: CommandSession) -> Form:
     """Return the output format that the user chose."""
     text = session.given.output
     if text is None:
@@ -64,7 +64,7 @@ def form_of(session: Session) -> Form:
 
 
 def print_rows(
-    session: Session,
+    session: CommandSession,
     kind: ResourceKind[InfoT],
     rows: Sequence[InfoT],
     *,
@@ -101,7 +101,7 @@ def print_rows(
         warn_of_periods(session, missing)
 
 
-def warn_of_periods(session: Session, periods: Sequence[MissingPeriodInfo]) -> None:
+def warn_of_periods(session: CommandSession, periods: Sequence[MissingPeriodInfo]) -> None:
     for each in periods[-PERIODS_SHOWN_MAX:]:
         since = date_time(each.since)
         until = date_time(each.until)
@@ -111,7 +111,7 @@ def warn_of_periods(session: Session, periods: Sequence[MissingPeriodInfo]) -> N
 
 
 def table(
-    session: Session,
+    session: CommandSession,
     columns: Sequence[Column[R]],
     rows: Sequence[R],
     *,
@@ -125,7 +125,7 @@ def table(
 
 
 def print_result(
-    session: Session, data: Any, lines: Iterable[str], *, names: Iterable[str] | None = None
+    session: CommandSession, data: Any, lines: Iterable[str], *, names: Iterable[str] | None = None
 ) -> None:
     """Print ``data`` in the chosen format: ``lines`` for a table, ``names`` for ``-o name``."""
     form = form_of(session)
@@ -137,7 +137,7 @@ def print_result(
         print_data(session, data, form)
 
 
-def print_next(session: Session, kind: ResourceKind[Any], row: Row, form: Form) -> None:
+def print_next(session: CommandSession, kind: ResourceKind[Any], row: Row, form: Form) -> None:
     """Print one row of a stream, delimited so that a program can separate the rows."""
     if form.name == "name":
         session.out(one_line(kind.name_of(row)))
@@ -151,7 +151,7 @@ def print_next(session: Session, kind: ResourceKind[Any], row: Row, form: Form) 
         print_data(session, row, form)
 
 
-def print_data(session: Session, data: Any, form: Form | None = None) -> None:
+def print_data(session: CommandSession, data: Any, form: Form | None = None) -> None:
     """Print data that is not a table: as JSON unless another form is wanted."""
     form = form or form_of(session)
     data = plain(data)
@@ -170,7 +170,7 @@ def print_data(session: Session, data: Any, form: Form | None = None) -> None:
         session.out(json_safe(json.dumps(data, ensure_ascii=False, indent=indent)))
 
 
-def _export(session: Session, data: Any, form: Form) -> None:
+def _export(session: CommandSession, data: Any, form: Form) -> None:
     items = data.get("items", data) if isinstance(data, dict) else data
     rows = items if isinstance(items, list) else [items]
     if form.name == "jsonl":
@@ -181,7 +181,9 @@ def _export(session: Session, data: Any, form: Form) -> None:
     session.out_lines(lines if session.width is None else map(harmless, lines))
 
 
-def print_written(session: Session, kind: ResourceKind[InfoT], data: InfoT | list[InfoT]) -> None:
+def print_written(
+    session: CommandSession, kind: ResourceKind[InfoT], data: InfoT | list[InfoT]
+) -> None:
     """Print the reply to a write, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, data, Form("json"))

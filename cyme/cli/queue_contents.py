@@ -6,7 +6,7 @@ import shlex
 
 from cyme.cli import kinds
 from cyme.cli.printing import print_rows
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.columns import age, column, number
 from cyme.client.replies.apps import QueueTaskInfo, StageCountsInfo
@@ -28,7 +28,9 @@ _TASKS: kinds.ResourceKind[QueueTaskInfo] = kinds.ResourceKind(
 )  # fmt: skip
 
 
-def print_contents(session: Session, app: str, queue: str, limit: int, *, redeliver: bool) -> None:
+def print_contents(
+    session: CommandSession, app: str, queue: str, limit: int, *, redeliver: bool
+) -> None:
     contents = session.client.apps.of(app).queues.of(queue).contents(limit, redeliver=redeliver)
     counts = _counts_text(contents.counts)
     nothing = "No task is listed." if counts else f"The queue {queue} has no unfinished task."

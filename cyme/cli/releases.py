@@ -20,7 +20,7 @@ from cyme.text.retry_lines import retry_line
 from cyme.text.words import counted, first_few
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: The parameters that ``--rolling`` is for.
 ROLLED = frozenset(
@@ -57,13 +57,13 @@ _VERDICTS = {
 }
 
 
-def open_release(session: Session, app: str) -> ReleaseInfo | None:
+def open_release(session: CommandSession, app: str) -> ReleaseInfo | None:
     """Return the release of an app that is under way."""
     latest = infos(session.client.apps.of(app).releases.all())[:1]
     return latest[0] if latest and not (latest[0].ended_at or latest[0].label) else None
 
 
-def check_outcome(session: Session, release: ReleaseInfo) -> None:
+def check_outcome(session: CommandSession, release: ReleaseInfo) -> None:
     """Raise ``CommandFailed`` if a release that was open is rolled back or has failed.
 
     Wait for a deploy to end, because instances do not show that it has yet to reach them.
@@ -79,7 +79,7 @@ def check_outcome(session: Session, release: ReleaseInfo) -> None:
 
 
 def await_verdict(
-    session: Session,
+    session: CommandSession,
     name: str,
     *,
     group: str | None = None,
@@ -130,7 +130,9 @@ def await_verdict(
     return _conclude(session, answer, subject, allows_unknown=allows_unknown)
 
 
-def _conclude(session: Session, answer: VerdictInfo, subject: str, *, allows_unknown: bool) -> Exit:
+def _conclude(
+    session: CommandSession, answer: VerdictInfo, subject: str, *, allows_unknown: bool
+) -> Exit:
     """Show the last line of a verdict. Raise ``CommandFailed`` unless the release may stay."""
     from cyme.models.releases import PLATFORM_ADVICE  # noqa: PLC0415 - slow to import
 
@@ -168,13 +170,13 @@ def _group_text(group: GroupVerdictInfo) -> str:
     return f"group {group.name}" if group.name else "workers without a group"
 
 
-def start(session: Session, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
+def start(session: CommandSession, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
     """Start a release, and show what changes and what can be restored."""
     release = session.client.apps.of(app).releases.add_with(members)
     return _announced(session, app, release.info, dry_run=bool(members.get("dry_run")))
 
 
-def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
+def start_rollback(session: CommandSession, app: str, members: Mapping[str, Any]) -> ReleaseInfo:
     """Take a release back, or start the release that undoes it and show what that changes."""
     release = session.client.apps.of(app).releases.rollback_with(members)
     if release.number == members.get("to"):  # the app has it already
@@ -183,7 +185,9 @@ def start_rollback(session: Session, app: str, members: Mapping[str, Any]) -> Re
     return _announced(session, app, release.info, dry_run=bool(members.get("dry_run")))
 
 
-def _announced(session: Session, app: str, release: ReleaseInfo, *, dry_run: bool) -> ReleaseInfo:
+def _announced(
+    session: CommandSession, app: str, release: ReleaseInfo, *, dry_run: bool
+) -> ReleaseInfo:
     if is_taken_back(release):
         return release
     undoes = f", to undo release {release.undoes}" if release.undoes else ""
@@ -200,7 +204,7 @@ def _announced(session: Session, app: str, release: ReleaseInfo, *, dry_run: boo
     return release
 
 
-def _show_code(session: Session, release: ReleaseInfo) -> None:
+def _show_code(session: CommandSession, release: ReleaseInfo) -> None:
     for code in release.code:
         if code.digest:
             where = f" in {code.workdir}" if code.workdir else ""
@@ -209,7 +213,7 @@ def _show_code(session: Session, release: ReleaseInfo) -> None:
 
 
 def _show_shipment(
-    session: Session, shipment: ShipmentInfo | None, shown: ShipmentInfo | None
+    session: CommandSession, shipment: ShipmentInfo | None, shown: ShipmentInfo | None
 ) -> None:
     """Show each branch that has reached another state, and the new output of the command."""
     if not shipment:
@@ -229,13 +233,13 @@ def _show_shipment(
         show_output(session, run.output, max(0, seen - run.skipped))
 
 
-def show_output(session: Session, output: str | None, first: int = 0) -> None:
+def show_output(session: CommandSession, output: str | None, first: int = 0) -> None:
     """Show the lines of a program that has run on a branch."""
     for line in (output or "").split("\n")[first:-1]:
         session.info(f"  | {line}")
 
 
-def _warn(session: Session, release: ReleaseInfo, before: ReleaseInfo | None = None) -> None:
+def _warn(session: CommandSession, release: ReleaseInfo, before: ReleaseInfo | None = None) -> None:
     """Show what is new in the warnings of a release."""
     shown = before or ReleaseInfo({})
     for warning in release.warnings:
@@ -250,7 +254,7 @@ def is_taken_back(release: ReleaseInfo) -> bool:
     return release.state in {"reverting", "reverted", "failed"}
 
 
-def follow(session: Session, release: ReleaseInfo, step_s: float = math.inf) -> ReleaseInfo:
+def follow(session: CommandSession, release: ReleaseInfo, step_s: float = math.inf) -> ReleaseInfo:
     """Report each step of a release, and return it when it has ended or one step takes too long."""
     history = session.client.apps.of(release.app).releases
     number = release.number
@@ -286,7 +290,7 @@ def follow(session: Session, release: ReleaseInfo, step_s: float = math.inf) -> 
     return release
 
 
-def _show_doubts(session: Session, release: ReleaseInfo | VerdictInfo) -> None:
+def _show_doubts(session: CommandSession, release: ReleaseInfo | VerdictInfo) -> None:
     """Show what a release has left open."""
     if unseen := release.unseen:
         session.info(f"not seen on the new code: {first_few(unseen, TASKS_SHOWN_MAX)}")
@@ -294,7 +298,7 @@ def _show_doubts(session: Session, release: ReleaseInfo | VerdictInfo) -> None:
         session.warn(f"doubt: {doubt}")
 
 
-def _explain_delay(session: Session, release: ReleaseInfo) -> None:
+def _explain_delay(session: CommandSession, release: ReleaseInfo) -> None:
     for row in infos(session.client.apps.of(release.app).instances.all()):
         is_held_up = row.change not in (ChangeState.NONE, ChangeState.QUEUED)
         if is_held_up or row.state not in ("running", "stopped"):
@@ -312,7 +316,7 @@ def _progress(release: ReleaseInfo) -> str:
     return f"{release.state}: {release.reason}"
 
 
-def name_retry(session: Session, release: ReleaseInfo) -> None:
+def name_retry(session: CommandSession, release: ReleaseInfo) -> None:
     """After a rollback, show the line that runs the tasks again which the release has failed."""
     if release.state == "done" and release.undoes:
         release = session.client.apps.of(release.app).releases.get(release.undoes).info
@@ -329,7 +333,7 @@ def goes_on(release: ReleaseInfo) -> str:
     )
 
 
-def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
+def roll_out(session: CommandSession, app: str, members: Mapping[str, Any]) -> None:
     """Change an app by a release, for ``--rolling``; raise ``CommandFailed`` unless it is done."""
     step_s = session.given.wait_timeout_s + ROLLING_WATCH_S
     part = session.given.at_a_time or 1

@@ -11,7 +11,7 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import option
 from cyme.cli.printing import print_data
 from cyme.cli.reading.task_values import list_taken
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.client.replies.tasks import RerunInfo, TaskRetryInfo
 from cyme.text.words import counted
@@ -34,7 +34,7 @@ FORCE_RERUN = option(
 )
 
 
-def ended(session: Session, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskRetryInfo]:
+def ended(session: CommandSession, retries: Sequence[TaskRetryInfo]) -> Sequence[TaskRetryInfo]:
     """Wait for retries and report their progress. They continue if the wait is interrupted."""
     ids = {each.id for each in retries}
     reported_at = time.monotonic()
@@ -81,7 +81,7 @@ def by_whom(rerun: RerunInfo) -> str:
     return f"by {rerun.by} at {figures.clock_time(rerun.at)}. Nothing was sent now"
 
 
-def report_by_id(session: Session, uuid: str, retries: Sequence[TaskRetryInfo]) -> Exit:
+def report_by_id(session: CommandSession, uuid: str, retries: Sequence[TaskRetryInfo]) -> Exit:
     """Report the retry of one task or of one group, and return its exit code."""
     own = next((each for each in retries if each.rerun), None)
     if own is None or own.rerun is None:  # a group, or a slow broker
@@ -103,7 +103,7 @@ def report_by_id(session: Session, uuid: str, retries: Sequence[TaskRetryInfo]) 
     return Exit.OK
 
 
-def report(session: Session, retries: Sequence[TaskRetryInfo]) -> Exit:
+def report(session: CommandSession, retries: Sequence[TaskRetryInfo]) -> Exit:
     if session.given.output is not None:
         print_data(session, retries)
     for each in retries:

@@ -13,11 +13,11 @@ from cyme.client.errors import ClientError
 from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 def in_batches(
-    session: Session, names: Sequence[str], action: Callable[[InstanceInfo], None]
+    session: CommandSession, names: Sequence[str], action: Callable[[InstanceInfo], None]
 ) -> Exit:
     """Restart instances with ``action``. Start a batch when the previous batch's workers run.
 
@@ -56,7 +56,10 @@ def _worker(row: InstanceInfo) -> tuple[object, ...]:
 
 
 def _take(
-    session: Session, batch: Sequence[str], action: Callable[[InstanceInfo], None], asked: list[str]
+    session: CommandSession,
+    batch: Sequence[str],
+    action: Callable[[InstanceInfo], None],
+    asked: list[str],
 ) -> None:
     """Restart instances and wait for them. Add those that were not refused to ``asked``."""
     before = {}

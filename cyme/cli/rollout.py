@@ -21,7 +21,7 @@ from cyme.client.fleet import Action, Change, Kind, Plan
 from cyme.client.fleet.performing import check_unchanged
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 def check_rollout(plan: Plan) -> None:
@@ -41,7 +41,7 @@ def check_rollout(plan: Plan) -> None:
 class Rollout:
     """Performs a plan, which ``check_rollout`` has passed if it is rolling."""
 
-    session: Session
+    session: CommandSession
     plan: Plan
     is_rolling: bool
     done: list[Change] = field(default_factory=list)

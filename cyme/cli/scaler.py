@@ -12,7 +12,7 @@ from cyme.client.replies.apps import ScalingInfo
 from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 def is_added(row: InstanceInfo) -> bool:
@@ -23,7 +23,7 @@ def is_retiring(row: InstanceInfo) -> bool:
     return bool(row.scaling and row.scaling.is_retiring)
 
 
-def scaled_apps(session: Session, app: str | None) -> dict[str, list[ScalingInfo]]:
+def scaled_apps(session: CommandSession, app: str | None) -> dict[str, list[ScalingInfo]]:
     """Return the policies of each app that has some. ``app`` is None for all apps."""
     policies_by_app: dict[str, list[ScalingInfo]] = {}
     for each in policies_of(session, app):
@@ -31,17 +31,17 @@ def scaled_apps(session: Session, app: str | None) -> dict[str, list[ScalingInfo
     return policies_by_app
 
 
-def pause(session: Session, app: str, for_s: float | None) -> None:
+def pause(session: CommandSession, app: str, for_s: float | None) -> None:
     session.client.apps.of(app).scaling.pause(for_s)
     session.info(pause_text(policies_of(session, app)))
 
 
-def resume(session: Session, app: str) -> None:
+def resume(session: CommandSession, app: str) -> None:
     session.client.apps.of(app).scaling.resume()
     session.info(f"The scaling of {app} continues.")
 
 
-def note_replacements(session: Session, rows: Sequence[InstanceInfo]) -> None:
+def note_replacements(session: CommandSession, rows: Sequence[InstanceInfo]) -> None:
     """Name the apps in which the scaler may replace some stopped or deleted instances."""
     for app, policies in _of(session, (each.app for each in rows)).items():
         if not pause_text(policies):
@@ -51,14 +51,14 @@ def note_replacements(session: Session, rows: Sequence[InstanceInfo]) -> None:
             )
 
 
-def note_pauses(session: Session, apps: Iterable[str]) -> None:
+def note_pauses(session: CommandSession, apps: Iterable[str]) -> None:
     """Name the apps of some started instances whose scaling stays paused."""
     for policies in _of(session, apps).values():
         if paused := pause_text(policies):
             session.info(paused)
 
 
-def _of(session: Session, apps: Iterable[str]) -> dict[str, list[ScalingInfo]]:
+def _of(session: CommandSession, apps: Iterable[str]) -> dict[str, list[ScalingInfo]]:
     names = set(apps)
     with suppress(ClientError):  # a note is not worth a failure of the command
         policies_by_app = scaled_apps(session, None) if names else {}

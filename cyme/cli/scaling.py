@@ -14,10 +14,10 @@ from cyme.text.durations import duration_text
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def policies_of(session: Session, app: str | None) -> list[ScalingInfo]:
+def policies_of(session: CommandSession, app: str | None) -> list[ScalingInfo]:
     """Return the policies of an app, or of all apps. Those of groups come last and have queues."""
     client = session.client
     return [*client.scaling_policies(app=app), *client.group_scaling_policies(app=app)]
@@ -85,7 +85,7 @@ def wanted_lines(wanted: WantedInfo) -> Iterator[str]:
         yield one_line(f"Limited: {obstacle.removesuffix('.')}.")
 
 
-def lines_of(session: Session, app: str) -> Iterator[str]:
+def lines_of(session: CommandSession, app: str) -> Iterator[str]:
     """Yield the section of ``cyme describe app``; nothing for an app without a policy."""
     policies = policies_of(session, app)
     if not policies:

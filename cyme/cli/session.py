@@ -33,7 +33,7 @@ RETRY_WAIT_S_MAX = 2.0
 MANY = 2
 
 
-class Session:
+class CommandSession:
     """A command's options, connection and output.
 
     Its two clients share their connections and have the same methods. They differ only in how they

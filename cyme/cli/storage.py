@@ -10,10 +10,10 @@ from cyme.cli.text.figures import size
 from cyme.client.errors import ClientError
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def lines_of(session: Session, app: str) -> Iterator[str]:
+def lines_of(session: CommandSession, app: str) -> Iterator[str]:
     try:
         storage = session.client.apps.of(app).storage()
     except ClientError:  # the broker may not answer

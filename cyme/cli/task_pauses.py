@@ -13,12 +13,12 @@ from cyme.client.replies.apps import LimitInfo
 from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 _TYPE = "task"
 
 
-def task_in(session: Session, words: Sequence[str], only: str | None) -> str | None:
+def task_in(session: CommandSession, words: Sequence[str], only: str | None) -> str | None:
     """Return the task in ``task NAME`` or ``task/NAME``; None if the words name something else."""
     match words:
         case [word] if word.startswith(f"{_TYPE}/"):
@@ -30,13 +30,13 @@ def task_in(session: Session, words: Sequence[str], only: str | None) -> str | N
     return None
 
 
-def _is_queue(session: Session, name: str) -> bool:
+def _is_queue(session: CommandSession, name: str) -> bool:
     """Return whether an app is named ``task`` and has that queue, as in ``pause APP QUEUE``."""
     apps = session.client.apps
     return _TYPE in apps.all_names() and name in apps.of(_TYPE).queues
 
 
-def pause(session: Session, task: str, only: str | None) -> Exit:
+def pause(session: CommandSession, task: str, only: str | None) -> Exit:
     app = session.need_app()
     limit = session.client.apps.of(app).limits.pause(task, only=only)
     again = f"cyme resume task {shlex.quote(task)} -a {app}"
@@ -47,7 +47,7 @@ def pause(session: Session, task: str, only: str | None) -> Exit:
     return Exit.PARTLY if is_partial else Exit.OK
 
 
-def resume(session: Session, task: str, only: str | None) -> None:
+def resume(session: CommandSession, task: str, only: str | None) -> None:
     limits = session.client.apps.of(session.need_app()).limits
     paused = [each.name for each in infos(limits.all()) if pause_text(each)]
     limit = limits.resume(task, only=only)

@@ -10,11 +10,11 @@ from cyme.client.replies.workers import UnmanagedWorkerInfo
 from cyme.text.words import does
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.models.running_workers import RunningWorker
 
 
-def present(session: Session) -> list[UnmanagedWorkerInfo]:
+def present(session: CommandSession) -> list[UnmanagedWorkerInfo]:
     """Return the unmanaged workers that have not ended."""
     return [row for row in session.client.unmanaged_workers() if row.state != "gone"]
 
@@ -32,7 +32,7 @@ def _worker(row: UnmanagedWorkerInfo) -> RunningWorker:
     return RunningWorker(node=row.node, announced_app=row.announced_app, additions=additions)
 
 
-def warn_of_pause(session: Session, app: str, queue: str) -> bool:
+def warn_of_pause(session: CommandSession, app: str, queue: str) -> bool:
     """Name the workers that neither read a pause nor get it from a watch; return if any exist."""
     from cyme.models.running_workers import reads_pauses  # noqa: PLC0415 - heavy
 
@@ -50,7 +50,7 @@ def warn_of_pause(session: Session, app: str, queue: str) -> bool:
     return bool(nodes)
 
 
-def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit") -> bool:
+def warn_of_limit(session: CommandSession, app: str, shown: str, what: str = "the limit") -> bool:
     """Name the workers that ignore a limit, unless the branch's warning has ``shown`` them.
 
     Return whether there are any.
@@ -66,7 +66,7 @@ def warn_of_limit(session: Session, app: str, shown: str, what: str = "the limit
     return bool(sentences)
 
 
-def _of_app(session: Session, app: str) -> list[UnmanagedWorkerInfo]:
+def _of_app(session: CommandSession, app: str) -> list[UnmanagedWorkerInfo]:
     """Return the unmanaged workers that consume from a queue of an app."""
     with suppress(ClientError):  # the change has succeeded anyway
         return [row for row in present(session) if app in row.apps]

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.rows import infos
-from cyme.cli.session import AWAY, Session
+from cyme.cli.session import AWAY, CommandSession
 from cyme.client.errors import NotFound
 from cyme.client.replies.cluster import BranchInfo
 from cyme.client.replies.workers import InstanceInfo
@@ -31,7 +31,7 @@ Goal = Callable[[str, InstanceInfo | None], bool]
 
 
 def until(
-    session: Session,
+    session: CommandSession,
     timeout_s: float,
     poll: Callable[[bool], bool],
     *,
@@ -63,7 +63,7 @@ def until(
         pause_s = min(_WAIT_POLL_S_MAX, pause_s * 1.2)
 
 
-def over_restarts(session: Session, action: Callable[[], object]) -> None:
+def over_restarts(session: CommandSession, action: Callable[[], object]) -> None:
     """Run an action, and retry while the branch is unavailable, for example during a restart."""
 
     def poll(_is_last: bool) -> bool:
@@ -130,7 +130,7 @@ def in_state(state: str) -> Goal:
 
 
 def wait_for(
-    session: Session,
+    session: CommandSession,
     names: Sequence[str],
     goal: Goal,
     what: str,
@@ -194,7 +194,9 @@ def _why_not(name: str, first: InstanceInfo, last: InstanceInfo) -> str:
     return f"{text} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
 
 
-def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, InstanceInfo | None]]:
+def _rows(
+    session: CommandSession, names: Sequence[str]
+) -> Iterator[tuple[str, InstanceInfo | None]]:
     if len(names) > _ALONE_MAX:
         rows = {row.name: row for row in infos(session.client.instances.all())}
         yield from ((name, rows.get(name)) for name in names)
@@ -209,7 +211,7 @@ def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Instanc
 # --- branches -------------------------------------------------------------------------------------
 
 
-def wait_until_empty(session: Session, branch: str) -> None:
+def wait_until_empty(session: CommandSession, branch: str) -> None:
     """Wait until no worker is left on a drained branch, and report the remaining ones."""
     reported = ""
 

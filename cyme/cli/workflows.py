@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from cyme.cli.cells import progress_text, task_arguments
 from cyme.cli.printing import table
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number, state
@@ -18,7 +18,7 @@ from cyme.client.replies.tasks import WorkflowRowInfo
 _WORDS = {"NOT_SENT": "not sent", "PLANNED": "planned"}
 
 
-def lines_of(session: Session, uuid: str) -> Iterator[str]:
+def lines_of(session: CommandSession, uuid: str) -> Iterator[str]:
     """Yield the workflow of a task; nothing if it is in none, or if the request fails."""
     with suppress(ClientError):
         workflow = session.patient_client.workflow(uuid)

@@ -14,8 +14,8 @@ from msgspec import Struct
 from cyme.models.task_events import exception_class
 from cyme.monitoring.accounts.kinds import without_line
 from cyme.monitoring.accounts.record import Account
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.performance.runs import FIRST_CODE
-from cyme.monitoring.vitals import TaskSighting
 
 #: A group names at most this many tasks and apps, the most frequent first.
 NAMED_MAX: Final = 10
@@ -55,7 +55,7 @@ class FailureGroup(Struct, frozen=True, kw_only=True):
     moments: tuple[float, ...] = ()
 
 
-def failure_id(task: TaskSighting) -> str:
+def failure_id(task: TaskSnapshot) -> str:
     """Return the id of the group that a failed task belongs to."""
     return _id_of(task.exception or "", task.place or task.name)
 
@@ -66,9 +66,9 @@ def _id_of(exception: str, place: str) -> str:
     return blake2b(key.encode("utf-8", "replace"), digest_size=_ID_BYTES).hexdigest()
 
 
-def grouped(tasks: Iterable[TaskSighting], limit: int | None = None) -> list[FailureGroup]:
+def grouped(tasks: Iterable[TaskSnapshot], limit: int | None = None) -> list[FailureGroup]:
     """Return the groups of failed tasks, or ``limit`` of them, the largest first."""
-    members: dict[str, list[TaskSighting]] = {}
+    members: dict[str, list[TaskSnapshot]] = {}
     for task in tasks:
         members.setdefault(failure_id(task), []).append(task)
     keys = sorted(members, key=lambda key: (-len(members[key]), -max(map(_AT, members[key]))))
@@ -94,7 +94,7 @@ def release_behind(group: FailureGroup, records: Iterable[Account]) -> int | Non
     return first if ran_before else None
 
 
-def _group(key: str, tasks: list[TaskSighting]) -> FailureGroup:
+def _group(key: str, tasks: list[TaskSnapshot]) -> FailureGroup:
     latest = max(tasks, key=_AT)
     return FailureGroup(
         id=key,

@@ -48,8 +48,8 @@ from cyme.monitoring.attempts.record import (
     take_step,
     with_try,
 )
+from cyme.monitoring.attempts.snapshot import FIELDS, FOR_LOOKUPS, TaskSnapshot, fields_of
 from cyme.monitoring.attempts.states import OVER, STATES, WhyUnknown
-from cyme.monitoring.vitals import FIELDS, FOR_LOOKUPS, TaskSighting, fields_of
 from cyme.values import replace
 
 #: A task keeps the events of this many attempts, and this many that belong to none of them.
@@ -58,10 +58,10 @@ LOOSE_MAX: Final = 8
 EVENTS_MAX: Final = 64
 NOTICES_MAX: Final = 16
 
-#: The fields of a ``TaskSighting`` that describe one try, without a try.
+#: The fields of a ``TaskSnapshot`` that describe one try, without a try.
 _NO_TRY: Final[dict[str, Any]] = dict.fromkeys(fields_of(Scope.BEGINNING, Scope.OUTCOME))
 
-#: The fields that a ``TaskSighting`` has from the record's field of the same name.
+#: The fields that a ``TaskSnapshot`` has from the record's field of the same name.
 _RECORDED: Final = [name for name in FIELDS if name in TaskRecord.__struct_fields__]
 _LISTED: Final = [name for name in _RECORDED if name not in FOR_LOOKUPS]
 _listed: Final = attrgetter(*_LISTED)
@@ -104,7 +104,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
     is_unlisted: bool = False
 
     @classmethod
-    def of(cls, row: TaskSighting) -> SeenTask:
+    def of(cls, row: TaskSnapshot) -> SeenTask:
         """Return an open task as the history has it. Its events are not known."""
         kind = _LAST_KINDS[row.state]
         if kind is SENT and row.worker:
@@ -325,8 +325,8 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         last = (self.received_at or started_at, started_at, ended_at, STATES[self.kind])
         return with_try(self.tries, last)
 
-    def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
-        """Return the task as a ``TaskSighting``."""
+    def snapshot(self, *, app: str | None = None, instance: str | None = None) -> TaskSnapshot:
+        """Return the task as a ``TaskSnapshot``."""
         recorded = _listed(self)
         values = dict(compress(zip(_LISTED, recorded, strict=True), recorded))  # no empty ones
         values["runtime_s"] = self.runtime_s  # it may be zero
@@ -343,10 +343,10 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
             values.pop("due_at", None)
         if self.waits_again:
             values.update(_NO_TRY, sent_at=self.resent_at, is_expected=False)
-        return TaskSighting(**values)
+        return TaskSnapshot(**values)
 
-    def with_details(self, seen: TaskSighting) -> TaskSighting:
-        """Add to its sighting what only a lookup by id has."""
+    def with_details(self, seen: TaskSnapshot) -> TaskSnapshot:
+        """Add to its snapshot what only a lookup by id has."""
         values = _for_lookups(self)
         if not any(values):
             return seen

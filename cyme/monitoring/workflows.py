@@ -12,12 +12,12 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from cyme.models.task_events import Try
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
 
 class WorkflowTask(NamedTuple):
-    """A task, with the attributes of ``TaskSighting``; empty where those are None.
+    """A task, with the attributes of ``TaskSnapshot``; empty where those are None.
 
     It is a tuple because a workflow may have tens of thousands.
     """
@@ -96,13 +96,13 @@ class Tally(Struct, frozen=True):
     exception: str = ""
 
 
-def key_of(task: SeenTask | TaskSighting) -> str | None:
+def key_of(task: SeenTask | TaskSnapshot) -> str | None:
     """Return the id that most tasks of a task's workflow share; None if the task names none."""
     return task.outer_group or task.group or task.root or (task.uuid if task.plan else None)
 
 
 def workflow_task(
-    task: SeenTask | TaskSighting, app: str | None, instance: str | None
+    task: SeenTask | TaskSnapshot, app: str | None, instance: str | None
 ) -> WorkflowTask:
     """Return a task from memory, or one that a branch of an earlier release has listed."""
     converted = WorkflowTask(

@@ -14,6 +14,6 @@ ask an instance's owner  ``Owners.ask``, which follows a change of owner once
 ask a broker's leader    ``EventLeaders.ask``; without an answer, the asking branch does the work
 count a majority         ``Peers.counted``, which leaves out the branches that are gone
 choose a branch          ``Peers.in_charge``, the first branch of ``Peers.ranking`` that answers
-work for each app        a ``Duty``
+work for each app        a ``AppLoop``
 =======================  ========================================================================
 """

@@ -6,14 +6,14 @@ from functools import partial
 
 from cyme.features.applying.declarations import Declarations
 from cyme.features.applying.use_cases import AppliedFile
-from cyme.features.scaling.duty import Scaler
 from cyme.features.scaling.expiry import Expiry
 from cyme.features.scaling.facts import ScalingFacts
+from cyme.features.scaling.loop import Scaler
 from cyme.features.scaling.marks import Marks
 from cyme.features.scaling.steps import ScalingSteps
 from cyme.features.scaling.use_cases import Scalings
-from cyme.features.watching.duty import Watching
 from cyme.features.watching.groups import StoredGroups
+from cyme.features.watching.loop import Watching
 from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.features.watching.use_cases import WatchedWorkers
 from cyme.features.workers.celery_versions import CeleryVersions

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.loop import AttachedReleases
 from cyme.features.releases.attached.outlines import Outlines
 from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import Verdicts

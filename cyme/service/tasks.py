@@ -13,7 +13,7 @@ from cyme.features.limits.per_worker import TaskLimits
 from cyme.features.limits.purges import QueuePurges
 from cyme.features.limits.upkeep import LineUpkeep
 from cyme.features.limits.use_cases import AppLimits
-from cyme.features.mirroring.duty import Mirroring
+from cyme.features.mirroring.loop import Mirroring
 from cyme.features.retrying.arguments import KeptArguments
 from cyme.features.retrying.by_id import RetriesById
 from cyme.features.retrying.copies import KeptCopies
@@ -30,8 +30,8 @@ from cyme.features.schedules.runs import ScheduleRuns
 from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
-from cyme.features.settling.duty import Settling
 from cyme.features.settling.facts import SettlingFacts
+from cyme.features.settling.loop import Settling
 from cyme.features.waiting.use_cases import QueueTasks
 from cyme.features.watching.pauses import QueuePauses
 from cyme.features.watching.stored_pauses import StoredPauses

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from celery.platforms import Pidfile
 
 from cyme.inside.worker import finishing, fresh_memory, handover
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.worker_protocol.other_user import FILES_VARIABLE, MARKER
 from tests.doubles import double
 

@@ -9,7 +9,7 @@ from celery.worker import state
 
 from cyme.inside.worker import cancelled_tasks
 from cyme.inside.worker.cancelled_tasks import CancelledIds
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.stored_rules import StoredRules
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.worker_protocol.cancelled_ids import scope_entries, tombstone_of
@@ -109,7 +109,7 @@ def test_the_applications_own_revoke_of_a_freed_id_counts(worker):
 
 
 def test_a_tombstone_is_repeated_until_the_branch_has_stored_it(worker, file):
-    worker.announce(Happening.CONSUMING, worker.consumer)
+    worker.announce(LifecycleEvent.CONSUMING, worker.consumer)
     _, repeat = worker.timer.call_repeatedly.call_args.args
     cancel(worker)
     runs(worker)

@@ -21,7 +21,7 @@ from kombu.transport import redis as kombu_redis
 from cyme.inside.other_user import MARKER
 from cyme.inside.worker import finishing, handover, rabbitmq
 from cyme.inside.worker.connections import taken_messages
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.passing_on import pass_on_waiting, waiting_requests
 from tests.doubles import double, recorder, stub
 
@@ -83,7 +83,7 @@ def test_a_marked_worker_is_silent_unless_it_stops(busy, tmp_path, monkeypatch, 
     monkeypatch.setattr(handover, "sleep", lambda _: mark.touch())
     life = busy.points.life
     life.is_stopping = is_stopping
-    life.subscribers[Happening.SILENT].append((announced := []).append)
+    life.subscribers[LifecycleEvent.SILENT].append((announced := []).append)
     handover.stand_in(life, busy)
     assert announced == ([] if is_stopping else [busy])
 
@@ -237,14 +237,14 @@ def green(worker, monkeypatch):
 
 
 def test_a_greenlet_that_a_cold_stop_kills_is_no_success_and_keeps_its_message(green):
-    green.announce(Happening.ASKED_TO_STOP)
+    green.announce(LifecycleEvent.ASKED_TO_STOP)
     kill_the_running_task(green)
     assert green.unacknowledged() == ["t1"]
     assert green.events.of("task-succeeded") == []
 
 
 def test_a_greenlet_that_ends_during_a_stop_is_acknowledged(green):
-    green.announce(Happening.ASKED_TO_STOP)
+    green.announce(LifecycleEvent.ASKED_TO_STOP)
     green.pool.finish()
     assert green.unacknowledged() == []
     assert [each["uuid"] for each in green.events.of("task-succeeded")] == ["t1"]

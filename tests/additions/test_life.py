@@ -7,8 +7,8 @@ from kombu import Connection
 from cyme.inside import private_connections
 from cyme.inside.worker import additions
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import happenings, mismatches
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life import lifecycle, mismatches
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.worker_protocol.additions import ANNOUNCEMENT_KEY, MISSING_KEY
 from cyme.worker_protocol.redis import SENTINEL_TIMEOUT_S
 from tests.doubles import double
@@ -16,11 +16,11 @@ from tests.doubles import double
 
 @pytest.fixture
 def seen(worker):
-    """The happenings that a side part learns of, in a worker that consumes."""
+    """The events that a side part learns of, in a worker that consumes."""
     seen = []
 
     def install(hooks):
-        for each in Happening:
+        for each in LifecycleEvent:
             hooks.on(each, lambda *_, name=each.name: seen.append(name))
 
     worker.start(install)
@@ -30,7 +30,7 @@ def seen(worker):
 
 
 @pytest.mark.filterwarnings("ignore::celery.exceptions.CPendingDeprecationWarning")
-def test_a_reconnect_has_each_of_its_happenings_once(worker, seen):
+def test_a_reconnect_has_each_of_its_lifecycle_events_once(worker, seen):
     consumer, step = worker.consumer, worker.life_step("consumer")
     consumer.connection = double(Connection)
     consumer.on_connection_error_after_connected(ConnectionError())
@@ -42,7 +42,7 @@ def test_a_reconnect_has_each_of_its_happenings_once(worker, seen):
 
 
 @pytest.mark.parametrize("how", ["stop", "terminate"])
-def test_a_stop_has_its_happenings_in_order(worker, seen, how):
+def test_a_stop_has_its_lifecycle_events_in_order(worker, seen, how):
     step = worker.life_step("worker")
     signals.worker_shutting_down.send(None)
     assert (worker.points.life.is_asked_to_stop, worker.points.life.is_stopping) == (True, False)
@@ -64,13 +64,13 @@ def test_only_a_new_process_counts_as_forked(worker, seen):
 
 def test_a_part_that_fails_at_an_end_keeps_no_other_from_its_end(caplog):
     ended = []
-    one = happenings.Life()
-    for happening in (Happening.CONNECTED, Happening.ENDED):
-        one.subscribers[happening] += [lambda: ended.append("first"), {}.popitem]
-    one.announce(Happening.ENDED)
+    one = lifecycle.Life()
+    for event in (LifecycleEvent.CONNECTED, LifecycleEvent.ENDED):
+        one.subscribers[event] += [lambda: ended.append("first"), {}.popitem]
+    one.announce(LifecycleEvent.ENDED)
     assert (ended, len(caplog.records)) == (["first"], 1)
     with pytest.raises(KeyError):
-        one.announce(Happening.CONNECTED)
+        one.announce(LifecycleEvent.CONNECTED)
 
 
 # --- where side parts connect --------------------------------------------------------------------
@@ -116,18 +116,18 @@ def test_a_withdrawn_addition_has_no_effect_and_a_later_one_stays(worker):
     owner = type("Owner", (), {"call": lambda _: ["celery"]})
     first, second = Hooks(worker, worker.points), Hooks(worker, worker.points)
     for name, hooks in (("first", first), ("second", second)):
-        hooks.on(Happening.ENDED, lambda name=name: calls.append(name))
+        hooks.on(LifecycleEvent.ENDED, lambda name=name: calls.append(name))
         hooks.on_message(lambda *_, name=name: calls.append(name))
         hooks.on_event(["task-started"], lambda *_, name=name: calls.append(name))
         hooks.wrap(owner, "call", lambda call, it, name=name: [*call(it), name])
-    first.shared.on(Happening.ENDED, lambda: calls.append("shared"))
+    first.shared.on(LifecycleEvent.ENDED, lambda: calls.append("shared"))
     first.apply()
     second.apply()
     worker.start()
     first.withdraw()
     worker.receive("t1")
     worker.work()
-    worker.announce(Happening.ENDED)
+    worker.announce(LifecycleEvent.ENDED)
     assert (calls, owner().call()) == (["second"] * 3 + ["shared"], ["celery", "second"])
 
 

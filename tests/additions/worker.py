@@ -23,7 +23,7 @@ from kombu.common import QoS
 from kombu.transport import pyamqp
 
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.life import happenings
+from cyme.inside.worker.life import lifecycle
 from cyme.inside.worker.outbox.addition import Timing
 from tests.doubles import double, stub
 
@@ -208,12 +208,12 @@ class Worker:
         (step,) = (each for each in self.app.steps[blueprint] if hasattr(each, "life"))
         return step(self)
 
-    def announce(self, happening, *arguments):
-        self.points.life.announce(happening, *arguments)
+    def announce(self, event, *arguments):
+        self.points.life.announce(event, *arguments)
 
     def announce_in_fork(self):
         """Let a new process of the pool send Celery's signal."""
-        with patch.object(happenings, "os", double(os, getpid=lambda: os.getpid() + 1)):
+        with patch.object(lifecycle, "os", double(os, getpid=lambda: os.getpid() + 1)):
             signals.worker_process_init.send(None)
 
     def pretend_transport(self, driver_type, channel_class=None):

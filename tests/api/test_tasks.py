@@ -9,7 +9,7 @@ from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.api.branch import ADMIN, OPERATOR, SUPPORT, TOKENS, VIEWER
 from tests.api.wire import RawClient
@@ -260,7 +260,7 @@ def test_the_mark_of_a_failure_leaves_the_same_error_alone_where_a_retry_cured_i
         return only
 
     # Only the history of a real branch keeps the errors that a retry has cured.
-    task = TaskSighting(uuid="t", name="pay", app="foo", at=WALL_S - 1, exception="OSError('away')")
+    task = TaskSnapshot(uuid="t", name="pay", app="foo", at=WALL_S - 1, exception="OSError('away')")
     stub(branch.service.task_reports, "matching", return_value=[task])
     mark = {"cause": "failure", "subject": group("cured")["id"], "until": "1d"}
     branch.client.post("/cluster/mutes/", json=mark)

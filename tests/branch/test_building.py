@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from cyme.application.loader import ApplicationLoader
-from cyme.branch import base, default_broker, duties, service_parts, watched, wiring
+from cyme.branch import base, default_broker, loops, service_parts, watched, wiring
 from cyme.branch.access import AnyLimitReader
 from cyme.branch.directory import BranchDirectory
 from cyme.branch.shutdown_stack import ShutdownStack
@@ -89,7 +89,7 @@ def test_the_id_of_a_running_branch_is_free_only_with_another_secret(tmp_path):
 
 def test_without_a_collector_no_traces_are_made(tmp_path):
     service, after_workers = double(Service), double(ShutdownStack)
-    duties._start_tracing(base_in(tmp_path), service, after_workers)
+    loops._start_tracing(base_in(tmp_path), service, after_workers)
     after_workers.run.assert_not_called()
 
 

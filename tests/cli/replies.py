@@ -10,7 +10,7 @@ import pytest
 
 from cyme.cli import environment
 from cyme.cli.given import Given
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client import Instance
 from tests.support import FakeClock
 
@@ -71,7 +71,7 @@ def made_clock(monkeypatch):
 @pytest.fixture(name="session")
 def made_session():
     """A session without options. A test gives some in ``session.given.values``."""
-    session = Session(Given())
+    session = CommandSession(Given())
     yield session
     session.close()
 

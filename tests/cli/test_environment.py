@@ -7,7 +7,7 @@ import pytest
 from cyme.cli import environment
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.given import Given
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 
 class Tty(io.StringIO):
@@ -45,7 +45,7 @@ def test_a_person_is_asked_even_about_one_thing(answer, meant, monkeypatch):
     terminal = Tty()
     monkeypatch.setattr("sys.stdin", Tty(answer))
     monkeypatch.setattr("sys.stderr", terminal)
-    session = Session(Given())
+    session = CommandSession(Given())
     if meant:
         session.confirm("Delete w1", 1)
     else:
@@ -56,9 +56,9 @@ def test_a_person_is_asked_even_about_one_thing(answer, meant, monkeypatch):
 
 
 def test_nobody_is_asked_where_nothing_happens_or_yes_was_given():
-    session = Session(Given())
+    session = CommandSession(Given())
     session.confirm("Delete nothing", 0)
     session.confirm("Delete one", 1)
     with pytest.raises(CommandFailed, match="add --yes"):
         session.confirm("Delete two", 2)
-    Session(Given(yes=True)).confirm("Delete all", 5)
+    CommandSession(Given(yes=True)).confirm("Delete all", 5)

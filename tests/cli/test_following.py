@@ -14,7 +14,7 @@ from cyme.cli import following, kinds, reading
 from cyme.cli.commands import logs as logs_command
 from cyme.cli.commands.logs import Source
 from cyme.cli.exits import Exit
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, NotFound
 from cyme.features.logs import use_cases as logs
@@ -39,7 +39,7 @@ def interrupted_after(monkeypatch):
     """Return what has the user press Ctrl-C after so many lines of output that have the words."""
 
     def after(count, words=""):
-        out = Session.out
+        out = CommandSession.out
 
         def counted(self, text):
             nonlocal count
@@ -48,7 +48,7 @@ def interrupted_after(monkeypatch):
             if count <= 0:
                 raise KeyboardInterrupt
 
-        monkeypatch.setattr(Session, "out", counted)
+        monkeypatch.setattr(CommandSession, "out", counted)
 
     return after
 
@@ -56,14 +56,14 @@ def interrupted_after(monkeypatch):
 @pytest.fixture
 def after_first_line(monkeypatch):
     """Return a function that plans an action for the moment after the first line of output."""
-    actions, out = [], Session.out
+    actions, out = [], CommandSession.out
 
     def acting(self, text):
         out(self, text)
         while actions:
             actions.pop(0)()
 
-    monkeypatch.setattr(Session, "out", acting)
+    monkeypatch.setattr(CommandSession, "out", acting)
     return actions.append
 
 
@@ -220,8 +220,8 @@ def test_a_log_that_does_not_come_is_reported_once(cli, branch, monkeypatch):
         if "goes on" in text:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr(Session, "warn", warn)
-    monkeypatch.setattr(Session, "out", out)
+    monkeypatch.setattr(CommandSession, "warn", warn)
+    monkeypatch.setattr(CommandSession, "out", out)
     cli("logs", "-f", "w1", SECOND.name, code=Exit.INTERRUPTED)
     assert len(warned) == 1
     assert warned[0].startswith("w1: This request needs branch 'branch2', which has failed")
@@ -256,7 +256,7 @@ def test_too_many_logs_are_not_followed(cli, branch, interrupted_after, monkeypa
         warned.append(text)
         branch.logs.write("w1", "3 goes on")
 
-    monkeypatch.setattr(Session, "warn", warn)
+    monkeypatch.setattr(CommandSession, "warn", warn)
     expect = logs_command.LogPrinter.expect
 
     def expected(printer, sources):

@@ -8,7 +8,7 @@ from cyme.cli import following, kinds
 from cyme.cli.commands.logs import LogPrinter, Source, in_order
 from cyme.cli.given import Given
 from cyme.cli.moments import when_in
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.replies.cluster import EventInfo
 
 FIRST, SECOND = Source("shop", "w1"), Source("shop", "a-longer-name")
@@ -23,7 +23,9 @@ def test_puts_the_lines_of_several_in_the_order_of_time():
 
 
 def test_lines_cannot_steer_a_terminal(capfd):
-    LogPrinter(Session(Given()), with_names=False).line(FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r")
+    LogPrinter(CommandSession(Given()), with_names=False).line(
+        FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r"
+    )
     assert capfd.readouterr().out == "red \\x1b]0;t\\x07\n"
 
 
@@ -31,7 +33,7 @@ def test_rows_that_come_later_stand_in_their_columns(capfd):
     def row(name, state):
         return {"name": name, "state": state, "branch": "branch1", "reason": "why"}
 
-    print_rows = following.printer(Session(Given()), kinds.INSTANCES)
+    print_rows = following.printer(CommandSession(Given()), kinds.INSTANCES)
     for rows in ([row("w1", "running")], [row("w1", "unresponsive")],
                  [row("a-longer-name", "gone")], [row("w1", "running")]):  # fmt: skip
         print_rows(rows)
@@ -65,8 +67,8 @@ def test_reports_what_matters_of_what_changed(kind, before, after, expected):
 
 
 def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, monkeypatch):
-    monkeypatch.setattr(Session, "width", 44)
-    print_rows = following.printer(Session(Given()), kinds.INSTANCES)
+    monkeypatch.setattr(CommandSession, "width", 44)
+    print_rows = following.printer(CommandSession(Given()), kinds.INSTANCES)
     for state in ("running", "unresponsive"):
         print_rows([{"name": "w1", "state": state, "branch": "branch1", "reason": "why so"}])
     lines = capfd.readouterr().out.splitlines()
@@ -75,7 +77,7 @@ def test_what_is_watched_in_a_narrow_terminal_has_its_state_and_reason(capfd, mo
 
 
 def test_a_table_shows_what_is_gone_also_where_things_have_no_state(capfd):
-    following.printer(Session(Given()), kinds.ALERTS)([{**DEEP, "state": "gone"}])
+    following.printer(CommandSession(Given()), kinds.ALERTS)([{**DEEP, "state": "gone"}])
     assert capfd.readouterr().out.splitlines()[1].split()[:2] == ["queue-deep", "gone"]
 
 

@@ -101,7 +101,7 @@ def test_an_error_that_nobody_foresaw_is_a_sentence(cli, monkeypatch):
     def fails(_self):
         raise RuntimeError("\x1b[2Jboom")
 
-    monkeypatch.setattr(session.Session, "close", fails)
+    monkeypatch.setattr(session.CommandSession, "close", fails)
     ran = cli("version --client", code=1)
     assert "Internal error: RuntimeError: \\x1b[2Jboom." in ran.err
     assert "Traceback" not in ran.err

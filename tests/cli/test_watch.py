@@ -10,7 +10,7 @@ import pytest
 from cyme.cli.exits import Exit
 from cyme.errors import SettingsError
 from cyme.features.applying.entries import NoteCause
-from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S
+from cyme.features.watching.loop import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile

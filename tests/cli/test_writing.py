@@ -10,7 +10,7 @@ import pytest
 from cyme.cli import actions, kinds, waiting
 from cyme.cli.exits import Exit
 from cyme.cli.given import Given
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.errors import PreconditionFailed
 from cyme.errors import OwnerUnreachable
 from cyme.features.tokens.rules import Purpose
@@ -108,7 +108,7 @@ def test_what_exists_is_not_created_again_unless_that_is_fine(cli):
 
 
 def test_what_is_gone_by_then_is_not_made_by_a_change(branch):
-    session = Session(Given())
+    session = CommandSession(Given())
     with pytest.raises(PreconditionFailed):
         actions.change(session, kinds.APPS, "gone", "gone", {"pool": "solo"})
     session.close()

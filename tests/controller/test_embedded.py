@@ -84,7 +84,7 @@ def test_only_that_machine_sends_scales_and_starts_workers(house):
     with pytest.raises(Conflict, match="only on that machine"):
         rules.check_machine(stray)
     house.members.answer = lambda *_: None
-    assert house.service.scaler.duty.in_charge("shop") != "b1"
+    assert house.service.scaler.loop.in_charge("shop") != "b1"
 
 
 def test_another_machine_is_asked_about_its_own_embedded_broker(house, monkeypatch):

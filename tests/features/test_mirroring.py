@@ -9,7 +9,7 @@ import pytest
 
 from cyme.errors import BrokerRefused, BrokerUnavailable
 from cyme.features.cancelling.file import CANCELLED_RETENTION_S
-from cyme.features.mirroring import duty, merging
+from cyme.features.mirroring import loop, merging
 from cyme.features.mirroring.entries import fitting
 from cyme.models.limits import TaskLimit
 from cyme.models.names import WATCHED_APP as APP
@@ -254,8 +254,8 @@ def test_the_limits_of_an_unwatched_app_are_taken_over_once_a_worker_names_it(st
 def test_a_changed_limit_is_stored_after_an_outage_but_not_after_a_refusal(
     store, new_branch, monkeypatch, error, is_repeated
 ):
-    rounds = double(duty.PeriodicTask)
-    monkeypatch.setattr(duty, "PeriodicTask", recorder(duty.PeriodicTask, return_value=rounds))
+    rounds = double(loop.PeriodicTask)
+    monkeypatch.setattr(loop, "PeriodicTask", recorder(loop.PeriodicTask, return_value=rounds))
     store.documents.clear()
     branch = new_branch(watched_app=None)
     mirroring = branch.service.mirroring
@@ -285,7 +285,7 @@ def test_a_loss_that_the_version_hides_is_repaired_at_the_next_comparison(store,
     store.version = lambda _document: "same"
     ids = cancel(branch := new_branch(), 1)
     branch.service.mirroring.step()
-    quiet_s = duty.QUIET_MIRROR_PERIOD_S
+    quiet_s = loop.QUIET_MIRROR_PERIOD_S
     for passed_s, expected in (
         (merging.COMPARE_PERIOD_S - quiet_s, set()),
         (quiet_s, ids),

@@ -8,7 +8,7 @@ from cyme.features.running_tasks.use_cases import TaskStack
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from tests.controller.town import put
 from tests.doubles import spy, stub
 from tests.features.workers.fleet import ATTACHED, NODE
@@ -87,7 +87,7 @@ def test_an_instance_may_be_named_in_place_of_what_it_runs(town):
 
 
 def test_a_task_of_a_worker_that_cyme_did_not_start_exists_and_has_no_stack(town, monkeypatch):
-    seen = TaskSighting(uuid="b", name="mail", worker="celery@pod", state="STARTED", at=1.0)
+    seen = TaskSnapshot(uuid="b", name="mail", worker="celery@pod", state="STARTED", at=1.0)
     monkeypatch.setattr(TaskReports, "find", lambda *_: seen)
     with pytest.raises(Conflict, match="celery@pod, which Cyme does not know as an attached"):
         stack(town, uuid="b")

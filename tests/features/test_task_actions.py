@@ -16,9 +16,9 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import KeptDetails, TaskOutcome, TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.controller.town import put, running_application
@@ -93,7 +93,7 @@ def test_the_group_of_a_task_is_reported_though_a_branch_is_silent(town):
         raise DeadlineExceeded("The request timed out.")
 
     here.members.answer = silent
-    task = TaskSighting(uuid="a", state="STARTED", group="g")
+    task = TaskSnapshot(uuid="a", state="STARTED", group="g")
     assert here.service.workflows.relatives(task).siblings.total == 1
 
 

@@ -10,11 +10,11 @@ from cyme.features.workflows.rules.continuing import Continuation
 from cyme.models.application import Application
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import ChordRefusal, KeptChord, KeptDetails
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import history as keeping
 from cyme.monitoring.history import queries
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.positions import position_of
-from cyme.monitoring.vitals import TaskSighting
 from tests.controller.house import BROKER, OPERATOR
 from tests.controller.town import running_application
 from tests.doubles import recorder, spy, stub
@@ -77,7 +77,7 @@ def test_any_id_leads_to_the_whole_workflow_on_disk_and_in_memory(town, monkeypa
         "tied",
         recorder(queries.workflows.tied, side_effect=sqlite3.OperationalError),
     )
-    assert not other.service.workflows.relatives(TaskSighting(uuid="unwritten")).is_whole
+    assert not other.service.workflows.relatives(TaskSnapshot(uuid="unwritten")).is_whole
     with pytest.raises(NotFound, match="a branch that did not answer"):
         other.service.workflows.show("unknown", members=3)
 

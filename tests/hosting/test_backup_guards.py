@@ -6,7 +6,7 @@ import pytest
 
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.errors import AWAIT_LOAD, BrokerUnavailable, NotFound, Unavailable
-from cyme.hosting.backups import duty
+from cyme.hosting.backups import loop
 from cyme.hosting.backups.volumes import VolumeReader
 from cyme.models.records import Broker
 from cyme.models.running_workers import WorkerProfile
@@ -82,7 +82,7 @@ def test_an_application_that_still_loads_is_no_outage_of_its_broker(check):
 
 
 def test_the_lease_of_others_is_no_evidence_for_an_app_without_schedules(check, monkeypatch):
-    monkeypatch.setattr(duty, "LEASE_WAIT_S", -1.0)
+    monkeypatch.setattr(loop, "LEASE_WAIT_S", -1.0)
     lease = create_autospec(Lease, instance=True)
     lease.take.return_value = None
     check.lease_of = lambda _: lease

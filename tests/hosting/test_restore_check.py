@@ -6,7 +6,7 @@ import pytest
 
 from cyme.brokers.schedules.interfaces import Lease
 from cyme.errors import BrokerUnavailable
-from cyme.hosting.backups import duty
+from cyme.hosting.backups import loop
 from cyme.hosting.backups.check_file import CheckState, read_state, write_state
 from cyme.models.application import Application
 from cyme.models.records import Broker
@@ -30,7 +30,7 @@ def town():
 def check(town, tmp_path):
     house = town["b1"]
     write_state(tmp_path / "check", CheckState(["m1"]))
-    made = duty.RestoreCheck(
+    made = loop.RestoreCheck(
         path=tmp_path / "check",
         records=house.records,
         applications=house.known,
@@ -106,7 +106,7 @@ def test_a_rival_at_the_broker_of_an_application_holds_all_brokers(town, check, 
 
 @pytest.mark.parametrize(("denials", "is_held"), [(3, False), (100, True)])
 def test_only_a_lease_that_is_never_shared_is_evidence(town, check, monkeypatch, denials, is_held):
-    monkeypatch.setattr(duty, "LEASE_POLL_S", 0.0)
+    monkeypatch.setattr(loop, "LEASE_POLL_S", 0.0)
     town["b1"].declare("q")
     town["b1"].admin.schedules.put("shop", "tick", {"task": "t", "every_s": 5.0, "queue": "q"})
     lease = check.lease_of.return_value

@@ -9,7 +9,7 @@ from kombu import Message
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
 from cyme.inside.worker import failed_tasks
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.models.records import Broker
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.doubles import double

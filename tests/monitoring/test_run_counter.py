@@ -25,7 +25,7 @@ def counter():
     clock = FakeClock()
     records = RecordStore(MemoryStore(), clock, "b1")
     records.load()
-    history = TaskHistory(None, clock=clock, sighting=SeenTask.sighting)
+    history = TaskHistory(None, clock=clock, snapshot=SeenTask.snapshot)
     counter = RunCounter(records, Accounts(), history, AttachedRuns(), LOCATIONS.get)
     counter.attached_runs.learn({}, {"shop": {"v3": 3}}, WALL_S)
     return counter

@@ -209,7 +209,7 @@ def two_workers(room, kind, way, pool, *, has_two_addresses=False):
             print(plain.log(), cyme.log(), sep="\n=====\n")  # noqa: T201 - pytest shows it after a failure
 
 
-# --- happenings ----------------------------------------------------------------------------------
+# --- incidents ----------------------------------------------------------------------------------
 
 
 def start(_sides):
@@ -280,7 +280,7 @@ def _holding(sides):
         (side.directory / "go").touch()
 
 
-HAPPENINGS = (
+INCIDENTS = (
     *(start, fork, restart_of_pool, reconnect, other_address, other_role),
     *(hup, warm_stop, cold_stop),
 )

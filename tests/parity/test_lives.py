@@ -1,6 +1,6 @@
 """Whatever happens to a worker, it goes on as a plain one does, and so do all its side parts.
 
-CI plays a spread of the table in which every happening, pool, broker and way occurs. ``-m soak``
+CI plays a spread of the table in which every incident, pool, broker and way occurs. ``-m soak``
 plays a second one, and with ``CYME_TEST_ROUNDS=10`` all the rest.
 """
 
@@ -15,7 +15,7 @@ from cyme.client import Client
 from cyme.worker_protocol.additions import KEEPS_KEY, MISSING_KEY
 from tests.brokers.tasks.ground import celery_app
 from tests.parity import lives
-from tests.parity.lives import HAPPENINGS, WAIT_S, two_workers
+from tests.parity.lives import INCIDENTS, WAIT_S, two_workers
 from tests.system.command import Cyme
 from tests.waiting import eventually
 
@@ -27,39 +27,39 @@ ROUNDS = int(os.environ.get("CYME_TEST_ROUNDS", "2"))
 
 
 def table():
-    """Yield each happening for each pool and each broker.
+    """Yield each incident for each pool and each broker.
 
-    The ways take turns, so each of them meets each happening, each pool and each broker.
+    The ways take turns, so each of them meets each incident, each pool and each broker.
     """
-    for places in product(*map(enumerate, (HAPPENINGS, POOLS, BROKERS))):
-        numbers, (happening, pool, broker) = zip(*places, strict=True)
+    for places in product(*map(enumerate, (INCIDENTS, POOLS, BROKERS))):
+        numbers, (incident, pool, broker) = zip(*places, strict=True)
         way = WAYS[sum(numbers) % len(WAYS)]
-        if (happening, broker) != (lives.other_role, "rabbitmq"):  # its nodes have no roles
-            yield happening, pool, broker, way
+        if (incident, broker) != (lives.other_role, "rabbitmq"):  # its nodes have no roles
+            yield incident, pool, broker, way
 
 
 TABLE = list(table())
 
 
 def spread(shift=0):
-    """Yield one row for each happening. The pools and the brokers take turns."""
-    for number, happening in enumerate(HAPPENINGS, shift):
-        rows = [row for row in TABLE if row[:2] == (happening, POOLS[number % len(POOLS)])]
+    """Yield one row for each incident. The pools and the brokers take turns."""
+    for number, incident in enumerate(INCIDENTS, shift):
+        rows = [row for row in TABLE if row[:2] == (incident, POOLS[number % len(POOLS)])]
         yield rows[number % len(rows)]
 
 
 def parameters():
     chosen = list(spread())
     for row in dict.fromkeys(row for shift in range(ROUNDS) for row in spread(shift)):
-        happening, *rest = row
+        incident, *rest = row
         marks = [pytest.mark.long if row in chosen else pytest.mark.soak]
         marks.append(getattr(pytest.mark, rest[1]))
-        yield pytest.param(*row, id="-".join([happening.__name__, *rest]), marks=marks)
+        yield pytest.param(*row, id="-".join([incident.__name__, *rest]), marks=marks)
 
 
 def test_the_spread_has_each_value_of_each_column():
     columns = zip(*spread(), strict=True)
-    assert list(map(set, columns)) == list(map(set, (HAPPENINGS, POOLS, BROKERS, WAYS)))
+    assert list(map(set, columns)) == list(map(set, (INCIDENTS, POOLS, BROKERS, WAYS)))
 
 
 @contextmanager
@@ -116,9 +116,9 @@ def check_copy(cyme, failed):
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize(("happening", "pool", "broker", "way"), list(parameters()))
-def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker, way):
-    has_two_addresses = happening is lives.other_address
+@pytest.mark.parametrize(("incident", "pool", "broker", "way"), list(parameters()))
+def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, incident, pool, broker, way):
+    has_two_addresses = incident is lives.other_address
     with two_workers(tmp_path, broker, way, pool, has_two_addresses=has_two_addresses) as sides:
         plain, cyme = sides
         app = Client(cyme.branch.url, token=cyme.branch.admin_token).apps.get("shop")
@@ -128,7 +128,7 @@ def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker,
         plain.send("work", "before")
         plain.await_line("ran before")
 
-        happening(sides)
+        incident(sides)
 
         cyme.send("work", "after")
         cyme.await_line("ran after")
@@ -144,5 +144,5 @@ def test_a_worker_goes_on_as_a_plain_one_does(tmp_path, happening, pool, broker,
         assert stats["cyme_outbox"]["dropped_events"] == 0
         runs, plain_runs = (side.ledger().count("held") for side in (cyme, plain))
         assert min(plain_runs, 1) <= runs <= max(plain_runs, 1)
-        if happening is lives.cold_stop and pool in {"gevent", "eventlet"}:
+        if incident is lives.cold_stop and pool in {"gevent", "eventlet"}:
             assert runs == 1, "a plain pool of greenlets can lose the task"

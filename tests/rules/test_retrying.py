@@ -7,8 +7,8 @@ from cyme.features.retrying import rules
 from cyme.features.retrying.rules import Rerun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role
 from cyme.models.tasks import KeptDetails, TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.corrections import Correction
 from cyme.values import replace
 from tests.rules.monitoring.notes import operators_note
@@ -21,7 +21,7 @@ MESSAGE = KeptDetails(name="shop.pay", queue="orders")
 
 
 def seen(state, **fields):
-    return TaskSighting(uuid="t", state=state, at=10.0, **fields)
+    return TaskSnapshot(uuid="t", state=state, at=10.0, **fields)
 
 
 def advice():
@@ -29,7 +29,7 @@ def advice():
 
 
 @pytest.mark.parametrize(
-    ("sighting", "expected"),
+    ("snapshot", "expected"),
     [
         (None, TaskFilter()),
         (seen(TaskState.FAILURE, app="shop"), TaskFilter(apps=("shop",))),
@@ -37,8 +37,8 @@ def advice():
         (seen(TaskState.SUCCESS, app="shop"), TaskFilter(apps=("shop",), since=10.0)),
     ],
 )
-def test_a_retry_by_id_skips_a_failure_from_before_the_latest_event(sighting, expected):
-    assert rules.filter_of_task(sighting) == expected
+def test_a_retry_by_id_skips_a_failure_from_before_the_latest_event(snapshot, expected):
+    assert rules.filter_of_task(snapshot) == expected
 
 
 def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_looks():
@@ -49,7 +49,7 @@ def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_look
 
 
 @pytest.mark.parametrize(
-    ("sighting", "retry", "ending"),
+    ("snapshot", "retry", "ending"),
     [
         (seen(TaskState.SUCCESS), replace(DONE, refused=1), "exists. Its message is kept."),
         (seen(TaskState.SUCCESS), DONE, "has not failed: it is SUCCESS."),
@@ -65,8 +65,8 @@ def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_look
         ),
     ],
 )
-def test_a_refusal_gives_the_most_exact_reason(sighting, retry, ending):
-    assert rules.refusal("t", sighting, [retry], advice).detail.endswith(ending)
+def test_a_refusal_gives_the_most_exact_reason(snapshot, retry, ending):
+    assert rules.refusal("t", snapshot, [retry], advice).detail.endswith(ending)
 
 
 def test_a_filter_selects_only_states_of_failure():

@@ -39,7 +39,7 @@ SETUP = {
 
 
 @pytest.fixture(autouse=True)
-def no_duty_fails(caplog):
+def no_loop_fails(caplog):
     yield
     assert not [each for each in caplog.get_records("call") if each.levelname == "ERROR"]
 

@@ -12,7 +12,7 @@ SOAKED_S = int(os.environ.get("CYME_TEST_WEEK_S", "3600"))
 
 
 def mistakes_in(week, caplog, tell=id):
-    """A duty that fails only logs its error, and its silence must not count as right."""
+    """A loop that fails only logs its error, and its silence must not count as right."""
     mistakes = play(week, tell)
     return mistakes + [each.getMessage() for each in caplog.records if each.levelname == "ERROR"]
 

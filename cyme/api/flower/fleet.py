@@ -11,7 +11,7 @@ from cyme.models.running_workers import RunningWorker
 from cyme.service.service import Service
 
 
-class Fleet:
+class WatchedWorkers:
     """The workers of a watch. Only the checks and ``survey`` wait for workers."""
 
     def __init__(self, service: Service) -> None:

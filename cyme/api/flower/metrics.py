@@ -12,7 +12,7 @@ import falcon
 
 from cyme.api.auth import Authenticator
 from cyme.api.flower.counters import EventCounters
-from cyme.api.flower.fleet import Fleet
+from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.metering.collector import MetricsCollector
 from cyme.api.metering.exposition import Family, Row, exposition
 from cyme.api.metering.table import counter, gauge, histogram
@@ -61,7 +61,11 @@ class FlowerCollector:
     """
 
     def __init__(
-        self, service: Service, fleet: Fleet, counters: EventCounters, purge_s: float | None
+        self,
+        service: Service,
+        fleet: WatchedWorkers,
+        counters: EventCounters,
+        purge_s: float | None,
     ) -> None:
         self._service = service
         self._fleet = fleet

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 
 #: In these states, a task may show a state of its own.
 HELD: Final = ("RECEIVED", "STARTED")
@@ -34,7 +34,7 @@ _QUOTING: Final = re.compile(r"""\\(["\\])|\"""")
 
 _PLAIN: Final = re.compile(r"[0-9a-z@.-]+")
 
-Test = Callable[[TaskSighting], bool]
+Test = Callable[[TaskSnapshot], bool]
 
 
 class BadQuery(ValueError):
@@ -120,11 +120,11 @@ def _containing(fields: tuple[str, ...], part: str) -> Query:
     return Query(partial(_has_part, fields, part), (part,))
 
 
-def _has_part(fields: tuple[str, ...], part: str, task: TaskSighting) -> bool:
+def _has_part(fields: tuple[str, ...], part: str, task: TaskSnapshot) -> bool:
     return any(part in (getattr(task, each) or "").casefold() for each in fields)
 
 
-def _has_argument(key: str, item: str, task: TaskSighting) -> bool:
+def _has_argument(key: str, item: str, task: TaskSnapshot) -> bool:
     text = task.kwargs or ""
     kwargs = value_of(text) if key in text.casefold() else None
     if not isinstance(kwargs, dict):
@@ -149,6 +149,6 @@ def json_of(written: str) -> object:
         return written
 
 
-def state_of(task: TaskSighting) -> str:
+def state_of(task: TaskSnapshot) -> str:
     """Return a state as Flower shows it. A task's own one lasts until its attempt ends."""
     return task.own_state if task.own_state and task.state in HELD else task.state

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from cyme.api.flower.arguments import Arguments, refusal
-from cyme.api.flower.fleet import Fleet
+from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.search import json_of, value_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import BODY_BYTES_MAX, parse_json, read_body
@@ -52,7 +52,7 @@ class Call(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 class FlowerSendingResource:
-    def __init__(self, service: Service, fleet: Fleet) -> None:
+    def __init__(self, service: Service, fleet: WatchedWorkers) -> None:
         self._service = service
         self._fleet = fleet
 
@@ -118,7 +118,7 @@ class FlowerSendingResource:
         """Return a task's result, or the ``repr`` of its exception."""
         if outcome.state is TaskState.SUCCESS and not outcome.note:
             return outcome.result
-        seen = self._service.task_reports.sighting(uuid)
+        seen = self._service.task_reports.snapshot(uuid)
         if outcome.state is TaskState.SUCCESS:  # only its event has the result
             return json_of(seen.result) if seen and seen.result else None
         if seen and seen.exception and seen.exception.endswith(")"):  # it is not cut

@@ -13,7 +13,7 @@ import falcon
 
 from cyme.api.auth import Authenticator
 from cyme.api.flower.counters import EventCounters
-from cyme.api.flower.fleet import Fleet
+from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.links import FlowerTableResource, redirect_of
 from cyme.api.flower.metrics import FlowerCollector, FlowerMetricsResource
 from cyme.api.flower.sending import FlowerSendingResource
@@ -58,7 +58,7 @@ class FlowerSite:
         self._service = service
         self._is_api_open = is_api_open
         self._anonymous_role = Role.VIEWER if is_read_only else Role.OPERATOR
-        self._fleet = Fleet(service)
+        self._fleet = WatchedWorkers(service)
         self.counters = EventCounters(buckets_s or RUNTIME_BUCKETS_S)
         self._collector = FlowerCollector(service, self._fleet, self.counters, purge_s)
 

@@ -20,16 +20,16 @@ from cyme.features.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, SELECTED_MAX
 from cyme.features.workflows.children import Children
 from cyme.features.workflows.use_cases import RELATIVES_MAX
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
 from cyme.monitoring.listing.hints import Hint
 from cyme.monitoring.listing.merging import PAGE_MAX
-from cyme.monitoring.vitals import TaskSighting
 from cyme.service.service import Service
 from cyme.values import replace
 
 #: The keys that a list can be sorted by. A task without the value comes first.
-_SORT_KEYS: Final[Mapping[str, Callable[[TaskSighting], Any]]] = {
+_SORT_KEYS: Final[Mapping[str, Callable[[TaskSnapshot], Any]]] = {
     "name": lambda task: task.name.casefold(),
     "state": search.state_of,
     "received": lambda task: task.received_at or 0.0,
@@ -126,12 +126,12 @@ class FlowerTasksResource:
         start = queries.start_of_newest(wanted, wanted.limit, timeout_s=FIND_S)
         return replace(wanted, hint=hint, since=max(start, wanted.since or 0.0) or None)
 
-    def _looked_up(self, uuids: Iterable[str]) -> Iterator[TaskSighting]:
+    def _looked_up(self, uuids: Iterable[str]) -> Iterator[TaskSnapshot]:
         for some in _portions(uuids):
-            tasks = self._service.task_reports.sightings(some, timeout_s=FIND_S)
+            tasks = self._service.task_reports.snapshots(some, timeout_s=FIND_S)
             yield from (tasks[uuid] for uuid in some if uuid in tasks)
 
-    def _listed(self, tasks: Iterable[TaskSighting]) -> Iterator[dict[str, FlowerTask]]:
+    def _listed(self, tasks: Iterable[TaskSnapshot]) -> Iterator[dict[str, FlowerTask]]:
         children = Children(self._service.workflows.below, SELECTED_MAX)
         tracebacks_left = LIMIT_MAX
         listed: set[str] = set()  # several histories may have a task, each on another page
@@ -141,7 +141,7 @@ class FlowerTasksResource:
             # Only a lookup by id has the traceback.
             failed = [it.uuid for it in some if it.exception and not it.traceback][:tracebacks_left]
             tracebacks_left -= len(failed)
-            details = self._service.task_reports.sightings(failed) if failed else {}
+            details = self._service.task_reports.snapshots(failed) if failed else {}
             children.learn(some)
             yield {it.uuid: _shown(details.get(it.uuid, it), children.of(it.uuid)) for it in some}
 
@@ -211,12 +211,12 @@ def _moment(given: Arguments, name: str) -> float | None:
         raise refusal(400, f"Invalid {name}, expected format 'YYYY-MM-DD HH:MM'") from None
 
 
-def _first_sorted(tasks: Iterator[TaskSighting], sort_by: str, count: int) -> list[str]:
+def _first_sorted(tasks: Iterator[TaskSnapshot], sort_by: str, count: int) -> list[str]:
     """Return the ids of the first tasks in an order. They come with their latest event first."""
     value_of = _SORT_KEYS.get(sort_by.lstrip("-"))
     if value_of is None:
         raise refusal(400, f"Invalid sort_by '{sort_by}', expected one of {', '.join(_SORT_KEYS)}")
-    candidates: Iterable[TaskSighting] = tasks
+    candidates: Iterable[TaskSnapshot] = tasks
     if sort_by in _LATEST_FIRST:
         candidates = _until_older(tasks, value_of, count)
     choose = heapq.nlargest if sort_by.startswith("-") else heapq.nsmallest
@@ -224,8 +224,8 @@ def _first_sorted(tasks: Iterator[TaskSighting], sort_by: str, count: int) -> li
 
 
 def _until_older(
-    tasks: Iterator[TaskSighting], moment_of: Callable[[TaskSighting], float], count: int
-) -> Iterator[TaskSighting]:
+    tasks: Iterator[TaskSnapshot], moment_of: Callable[[TaskSnapshot], float], count: int
+) -> Iterator[TaskSnapshot]:
     """Stop at a task whose last event precedes ``count`` moments, so a poll reads few tasks."""
     latest: list[float] = []
     for task in tasks:
@@ -237,7 +237,7 @@ def _until_older(
         yield task
 
 
-def _shown(task: TaskSighting, children: Sequence[str]) -> FlowerTask:
+def _shown(task: TaskSnapshot, children: Sequence[str]) -> FlowerTask:
     shown = FlowerTask(
         uuid=task.uuid,
         name=task.shadow or task.name or None,
@@ -267,5 +267,5 @@ def _shown(task: TaskSighting, children: Sequence[str]) -> FlowerTask:
     return shown
 
 
-def _eta(task: TaskSighting) -> str | None:
+def _eta(task: TaskSnapshot) -> str | None:
     return datetime.fromtimestamp(task.due_at, UTC).isoformat() if task.due_at else None

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from cyme.api.flower.arguments import Arguments, refusal
-from cyme.api.flower.fleet import Fleet
+from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.search import json_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import Parameters
@@ -35,7 +35,7 @@ Reply = Mapping[str, Any]
 
 
 class FlowerWorkersResource:
-    def __init__(self, service: Service, fleet: Fleet) -> None:
+    def __init__(self, service: Service, fleet: WatchedWorkers) -> None:
         self._service = service
         self._fleet = fleet
         self._answers: Latest[str, dict[str, Any]] = Latest(WORKERS_MAX)

@@ -1,4 +1,4 @@
-"""The fields of a task in replies and filters, as their declarations in ``TaskSighting`` say."""
+"""The fields of a task in replies and filters, as their declarations in ``TaskSnapshot`` say."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import msgspec
 
 from cyme.api.inputs import Texts
 from cyme.monitoring.attempts.fields import Kind, Shown
-from cyme.monitoring.vitals import FIELDS, TaskSighting
+from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
 
-_TYPES: Final = get_type_hints(TaskSighting)
+_TYPES: Final = get_type_hints(TaskSnapshot)
 _FILTERED: Final = [name for name, each in FIELDS.items() if each.filter is True]
 
 

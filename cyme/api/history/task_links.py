@@ -6,14 +6,14 @@ from collections.abc import Iterable
 
 from cyme.models.parameters.links import expanded, period_values
 from cyme.models.tasks import TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.service.service import Service
 
 _OPEN_STATES = frozenset(each.value for each in TaskState if not each.is_final)
 
 
 def links_of(
-    service: Service, task: TaskSighting, earlier: Iterable[float | None]
+    service: Service, task: TaskSnapshot, earlier: Iterable[float | None]
 ) -> dict[str, str]:
     """Return the URLs for a task, by name. Their period also covers the ``earlier`` moments."""
     templates = _templates(service, task)
@@ -35,7 +35,7 @@ def links_of(
     return expanded(templates, values | period_values(min(known), max(known)))
 
 
-def _templates(service: Service, task: TaskSighting) -> dict[str, str]:
+def _templates(service: Service, task: TaskSnapshot) -> dict[str, str]:
     """Return the links of the watch, and over them those of the task's instance or else its app."""
     records = service.parts.records
     owners = records.instance(task.instance or ""), records.app(task.app or "")

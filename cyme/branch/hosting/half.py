@@ -5,7 +5,7 @@ module             what it builds
 =================  ==============================================================
 ``cluster_setup``  the links to other branches
 ``supervision``    the supervisor of workers
-``duties``         the work that this half does without a request
+``loops``         the work that this half does without a request
 =================  ==============================================================
 
 The steps are the same at the start of a branch, and later in a watch (``hosting_start``).
@@ -27,7 +27,7 @@ from cyme.branch.directory import (
 from cyme.branch.hosting.backup_contents import own_members
 from cyme.branch.hosting.certificates import BranchCertificate, hosts_of
 from cyme.branch.hosting.cluster_setup import ClusterSetup, check
-from cyme.branch.hosting.duties import start_duties
+from cyme.branch.hosting.loops import start_loops
 from cyme.branch.hosting.membership.own_address import (
     NETWORK_TIMEOUT_S,
     note_own_address,
@@ -35,7 +35,7 @@ from cyme.branch.hosting.membership.own_address import (
 )
 from cyme.branch.hosting.supervision import open_restore_check, start_supervisor
 from cyme.branch.hosting.worker_lines import WorkerLines, secrets_in_records
-from cyme.branch.hosting_circles import OwnWorkers
+from cyme.branch.hosting_binding import OwnWorkers
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.queues.namespaces import identify_namespaces
@@ -99,10 +99,10 @@ class HostingHalf:
         turns = RestartTurns(watching.peers, base.clock)
         self._supervisor = start_supervisor(watching, self.cluster, turns, self._restore_check)
         logs = WorkerLogFiles(base.directory / WORKERS_DIR, base.interpreter.environment({}))
-        watching.own_workers.close(OwnWorkers(self._supervisor, logs, read_stacks))
+        watching.own_workers.bind(OwnWorkers(self._supervisor, logs, read_stacks))
         service = watching.service
         service.attach(HostingService(service.parts, self._parts(), service.areas))
-        watching.reports.close(self)
+        watching.reports.bind(self)
         self._answer_other_branches(turns)
 
     def wait_joined(self) -> None:
@@ -110,9 +110,9 @@ class HostingHalf:
         self._watching.base.lifetimes.step("finding other branches", self.cluster.wait_joined)
         self._start_sharing_identity()
 
-    def start_duties(self) -> None:
-        """Start the duties, after those of the watching half."""
-        start_duties(self._watching, self._restore_check)
+    def start_loops(self) -> None:
+        """Start the loops, after those of the watching half."""
+        start_loops(self._watching, self._restore_check)
 
     def plan_leaving(self) -> None:
         """Register the first steps of a stop. The last one that is registered runs first."""
@@ -157,7 +157,7 @@ class HostingHalf:
     def _start_cluster(self) -> None:
         cluster = self.cluster
         lifetimes = self._watching.places.cluster
-        self._watching.members.close(cluster.members)
+        self._watching.members.bind(cluster.members)
         lifetimes.step(
             "joining the cluster",
             cluster.start,
@@ -201,7 +201,7 @@ class HostingHalf:
         peers.serve(watching.broker_parts.relay, watching.broker_parts.leases)
         peers.serve(turns)
         peers.serve(*watching.service.remote_targets())
-        peers.serve(watching.duties.alerts.copies)
+        peers.serve(watching.loops.alerts.copies)
         self.cluster.driver.serve(peers.perform)
 
     def _start_sharing_identity(self) -> None:

@@ -27,7 +27,7 @@ from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.control.listening import connected_branches
 from cyme.controller.embedded import EmbeddedApps
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.hosting.backups.duty import RestoreCheck
+from cyme.hosting.backups.loop import RestoreCheck
 from cyme.hosting.cluster.liveness_check import LivenessCheck
 from cyme.hosting.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.hosting.supervisor.celery_multi.own_workers import LocalOwnWorkers
@@ -36,7 +36,7 @@ from cyme.hosting.supervisor.managed_instances import ManagedInstances
 from cyme.hosting.supervisor.memory_monitor import MemoryMonitor
 from cyme.hosting.supervisor.predecessors import Predecessors
 from cyme.hosting.supervisor.recovery import TaskRecovery
-from cyme.hosting.supervisor.rules.state import Policy, RestartPolicy
+from cyme.hosting.supervisor.rules.state import RestartPolicy, Timeouts
 from cyme.hosting.supervisor.stalls import StallMonitor
 from cyme.hosting.supervisor.substitutes import Substitutes
 from cyme.hosting.supervisor.supervisor import Supervisor
@@ -55,7 +55,7 @@ STARTS_PER_PROCESSOR = 4
 
 
 def open_restore_check(watching: WatchingHalf) -> RestoreCheck:
-    """Return the check that holds workers back after a restore. It starts with the duties."""
+    """Return the check that holds workers back after a restore. It starts with the loops."""
     base = watching.base
     broker_parts = watching.broker_parts
     check = RestoreCheck(
@@ -158,7 +158,7 @@ def start_supervisor(
         spec_in_use=applications.spec_in_use,
         wait_after_revived_s=settings.wait_after_broker_revived_s,
     )
-    # This closes a circle, which ``cyme.branch.circles`` explains.
+    # This dependency is circular, as ``cyme.branch.late_binding`` explains.
     cluster.driver.attach(supervisor, examiner.examine)
     lifetimes.step(
         "finding running workers and starting the supervisor",
@@ -219,8 +219,8 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> bool:
     return True
 
 
-def policy_of(settings: Settings) -> Policy:
-    return Policy(
+def policy_of(settings: Settings) -> Timeouts:
+    return Timeouts(
         start_timeout_s=settings.start_timeout_s,
         stop_timeout_s=settings.stop_timeout_s,
         kill_timeout_s=settings.kill_timeout_s,

@@ -32,11 +32,11 @@ from cyme.branch.storing.tables import (
     Table,
     merged,
 )
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import rows, schema, volume_file
 from cyme.monitoring.history.columns import id_text
 from cyme.monitoring.history.writer import DAY_S, check_room
 from cyme.monitoring.missing_periods import Reason
-from cyme.monitoring.vitals import TaskSighting
 
 #: About this many rows of a table are sent or loaded at once. A batch of the history fits.
 PAGE_ROWS: Final = 6_000
@@ -51,7 +51,7 @@ _LOADING_CACHE_KIB: Final = 32 * 1024
 #: PostgreSQL's JSON cannot have this character.
 _NUL: Final = re.compile(r"(?<!\\)((?:\\\\)*)\\u0000")
 
-_decode_tasks: Final = msgspec.json.Decoder(list[TaskSighting]).decode
+_decode_tasks: Final = msgspec.json.Decoder(list[TaskSnapshot]).decode
 
 _LINK: Final = """
 CREATE TABLE IF NOT EXISTS link (directory TEXT, round INTEGER, sent INTEGER, is_loading INTEGER);

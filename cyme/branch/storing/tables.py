@@ -1,6 +1,6 @@
 """Declares how the rows of each table of the history are read for the store, and loaded again.
 
-A task travels as the JSON of a ``TaskSighting``. SQLite writes it and PostgreSQL reads it, so that
+A task travels as the JSON of a ``TaskSnapshot``. SQLite writes it and PostgreSQL reads it, so that
 Python does no work for each task. Any other row travels as a list of its values.
 
 A load adds to what the watch has recorded meanwhile, and never replaces a later state.
@@ -13,12 +13,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from cyme.monitoring.attempts.fields import Kind
+from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
 from cyme.monitoring.history import performance, rows
 from cyme.monitoring.history.columns import DUE, UNDER_WAY, id_text, selected
 from cyme.monitoring.history.schema import LISTED_IDS, listed_ids
 from cyme.monitoring.listing.merging import completed
 from cyme.monitoring.positions import ID_BITS
-from cyme.monitoring.vitals import FIELDS, TaskSighting
 
 Rows = Sequence[Sequence[Any]]
 
@@ -81,14 +81,14 @@ def _task_as_json() -> str:
     return f"json_object({pairs})"
 
 
-def _load_tasks(db: sqlite3.Connection, stored: Sequence[TaskSighting]) -> None:
+def _load_tasks(db: sqlite3.Connection, stored: Sequence[TaskSnapshot]) -> None:
     """Insert tasks without counting them, because the store has their figures too."""
     rows.insert(db, stored)
 
 
 def merged(
-    db: sqlite3.Connection, stored: Sequence[TaskSighting]
-) -> tuple[list[TaskSighting], list[TaskSighting]]:
+    db: sqlite3.Connection, stored: Sequence[TaskSnapshot]
+) -> tuple[list[TaskSnapshot], list[TaskSnapshot]]:
     """Return the stored tasks that the index lacks, and the rows of the index that they improve.
 
     A task may have begun under the last watch, and have ended under this one.

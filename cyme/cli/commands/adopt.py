@@ -14,7 +14,7 @@ from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
 from cyme.cli.printing import print_result, print_rows
-from cyme.cli.session import AWAY, Session, present
+from cyme.cli.session import AWAY, CommandSession, present
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, number
 from cyme.client.errors import ClientError
@@ -67,7 +67,7 @@ not the machine on which you run it. --branch limits the search to one machine."
 @wait_timeout("Stop waiting after this many seconds; the branch continues.")
 @LISTED
 def adopt(
-    session: Session,
+    session: CommandSession,
     workers: Sequence[str],
     name: str | None,
     branch: str | None,
@@ -105,7 +105,7 @@ def adopt(
     return _adopt_all(session, requests)
 
 
-def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> None:
+def _warn_of_other_machines(session: CommandSession, plans: Sequence[AdoptionInfo]) -> None:
     here = system.boot_id()
     for plan in plans:
         worker = f"{plan.node} (pid {plan.pid})"
@@ -114,7 +114,7 @@ def _warn_of_other_machines(session: Session, plans: Sequence[AdoptionInfo]) -> 
             session.warn(f"{worker} runs on another machine: that of the branch {branch}.")
 
 
-def _adopt_all(session: Session, requests: Sequence[Mapping[str, Any]]) -> int:
+def _adopt_all(session: CommandSession, requests: Sequence[Mapping[str, Any]]) -> int:
     """Start the twins in order until one fails, then wait for the old workers to end."""
     rows: list[AdoptionInfo] = []
     try:
@@ -144,12 +144,12 @@ def _adopt_all(session: Session, requests: Sequence[Mapping[str, Any]]) -> int:
     return Exit.PARTLY if "returned" in states else Exit.OK
 
 
-def _adopt(session: Session, members: Mapping[str, Any]) -> AdoptionInfo:
+def _adopt(session: CommandSession, members: Mapping[str, Any]) -> AdoptionInfo:
     return session.client.adoptions.add(**members)
 
 
 def _follow(
-    session: Session, row: AdoptionInfo, states: set[str], *, is_new: bool = False
+    session: CommandSession, row: AdoptionInfo, states: set[str], *, is_new: bool = False
 ) -> AdoptionInfo:
     """Report an adoption's steps while it is in one of ``states``, and return its last row."""
     deadline = time.monotonic() + session.given.wait_timeout_s
@@ -168,7 +168,7 @@ def _follow(
     return row
 
 
-def _print_lines(session: Session, rows: Sequence[AdoptionInfo]) -> None:
+def _print_lines(session: CommandSession, rows: Sequence[AdoptionInfo]) -> None:
     """Print the commands that disable the old workers in their process managers.
 
     Nothing else goes to standard output.
@@ -181,7 +181,7 @@ def _print_lines(session: Session, rows: Sequence[AdoptionInfo]) -> None:
     _print(session, rows, list(dict.fromkeys(each.line for each in managed if each.line)))
 
 
-def _print(session: Session, rows: Sequence[AdoptionInfo], lines: Sequence[str]) -> None:
+def _print(session: CommandSession, rows: Sequence[AdoptionInfo], lines: Sequence[str]) -> None:
     names = (f"instance/{each.instance}" for each in rows)
     print_result(session, {"items": list(rows)}, map(one_line, lines), names=names)
 

@@ -14,7 +14,7 @@ from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.replies.health import AlertTestInfo
 
 _NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
@@ -43,7 +43,7 @@ alert_target = Group(
     name="form",
     type=click.Choice(["auto", "json", "text", "teams", "discord", "pagerduty"]),
 )
-def set_target(session: Session, name: str, form: str | None) -> None:
+def set_target(session: CommandSession, name: str, form: str | None) -> None:
     if environment.is_terminal(sys.stdin):
         url = click.prompt("URL", hide_input=True, err=True)
     else:
@@ -57,14 +57,14 @@ def set_target(session: Session, name: str, form: str | None) -> None:
 
 @command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
 @LISTED
-def list_targets(session: Session) -> None:
+def list_targets(session: CommandSession) -> None:
     print_rows(session, ALERT_TARGETS, rows_of(session, ALERT_TARGETS, RowFilter()), nothing=_NONE)
 
 
 @command("test", "Send a test to targets, or to all, and show the answers.", group=alert_target)
 @click.argument("names", nargs=-1, metavar="[NAME]...")
 @OUTPUT
-def test(session: Session, names: tuple[str, ...]) -> Exit:
+def test(session: CommandSession, names: tuple[str, ...]) -> Exit:
     targets = session.patient_client.alert_targets
     names = names or tuple(each.name for each in targets.all())
     if not names:
@@ -80,7 +80,7 @@ def test(session: Session, names: tuple[str, ...]) -> Exit:
 @command("delete", "Delete a target.", group=alert_target)
 @click.argument("name")
 @YES
-def delete(session: Session, name: str) -> None:
+def delete(session: CommandSession, name: str) -> None:
     session.confirm(f"Send no more alerts to {name}", 1)
     session.patient_client.alert_targets.delete(name)
     session.info(f"The alert target {name} is deleted.")

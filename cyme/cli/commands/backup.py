@@ -7,7 +7,7 @@ import click
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.client.errors import ClientError
 from cyme.text.words import counted
@@ -26,7 +26,7 @@ from cyme.text.words import counted
 @click.argument("file", type=click.Path(dir_okay=False))
 @option("--without-history", "Leave out the task history.")
 @OUTPUT
-def backup(session: Session, file: str, without_history: bool) -> Exit:
+def backup(session: CommandSession, file: str, without_history: bool) -> Exit:
     if session.given.app:
         raise BadUsage("A backup has the whole cluster. Leave out --app.")
     if file == "-":

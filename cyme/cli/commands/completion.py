@@ -7,7 +7,7 @@ from click.shell_completion import get_completion_class
 
 from cyme.cli.options import command
 from cyme.cli.root import COMPLETE_VARIABLE, PROGRAM, root
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 _HELP = """\
 Print a script that completes commands, options, types and names in your shell.
@@ -23,7 +23,7 @@ At every Tab the script asks the branch for names, and waits at most half a seco
 
 @command("completion", _HELP)
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
-def completion(session: Session, shell: str) -> None:
+def completion(session: CommandSession, shell: str) -> None:
     completion_class = get_completion_class(shell)
     assert completion_class is not None
     session.out(completion_class(root, {}, PROGRAM, COMPLETE_VARIABLE).source().strip("\n"))

@@ -13,7 +13,7 @@ from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.contexts import Context, config_path, read_config
 from cyme.values import replace
@@ -34,14 +34,14 @@ context = Group(
 
 @command("list", "List the contexts; the current one has a star.", group=context)
 @OUTPUT
-def list_contexts(session: Session) -> None:
+def list_contexts(session: CommandSession) -> None:
     nothing = "There are no contexts. 'cyme context set NAME URL' makes one."
     print_rows(session, CONTEXTS, rows_of(session, CONTEXTS, RowFilter()), nothing=nothing)
 
 
 @command("use", "Talk to the branches of this context from now on.", group=context)
 @click.argument("name", type=CONTEXT)
-def use(session: Session, name: str) -> None:
+def use(session: CommandSession, name: str) -> None:
     config = read_config()
     chosen = config.context(name)
     write_config(config.with_context(name, chosen, use=True))
@@ -59,7 +59,7 @@ def use(session: Session, name: str) -> None:
 @option("-a, --app APP", "The default app of the context.", name="default_app")
 @option("--use", "Make it the current context.", name="is_current")
 def set_context(
-    session: Session,
+    session: CommandSession,
     name: str,
     urls: tuple[str, ...],
     ca: str | None,
@@ -90,20 +90,20 @@ def set_context(
 
 @command("delete", "Delete a context and its token.", group=context)
 @click.argument("name", type=CONTEXT)
-def delete(session: Session, name: str) -> None:
+def delete(session: CommandSession, name: str) -> None:
     write_config(read_config().without(name))
     session.info(f"The context {name} is deleted.")
 
 
 @command("none", "Use no context, but find a branch on this machine.", group=context)
-def none(session: Session) -> None:
+def none(session: CommandSession) -> None:
     write_config(replace(read_config(), current=None))
     session.info("No context is used from now on.")
 
 
 @command("show", "Show which branch the command talks to, and why.", group=context)
 @OUTPUT
-def show(session: Session) -> None:
+def show(session: CommandSession) -> None:
     chosen = session.chosen
     data = {
         "context": chosen.context,

@@ -9,7 +9,7 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, YES, command
 from cyme.cli.printing import print_data, print_result
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.clean import one_line
 
 _PARTS = ("stats", "queues", "registered", "active", "reserved", "scheduled", "revoked", "conf")
@@ -26,7 +26,7 @@ _PARTS = ("stats", "queues", "registered", "active", "reserved", "scheduled", "r
 @click.argument("node", metavar="WORKER")
 @click.argument("part", metavar="[PART]", type=click.Choice(_PARTS), required=False)
 @OUTPUT
-def inspect(session: Session, node: str, part: str | None) -> None:
+def inspect(session: CommandSession, node: str, part: str | None) -> None:
     details = session.client.inspect(node)
     print_data(session, details if part is None else details[part])
 
@@ -51,7 +51,7 @@ def inspect(session: Session, node: str, part: str | None) -> None:
 @click.argument("words", nargs=-1, metavar="[NAME=VALUE]...")
 @YES
 @OUTPUT
-def control(session: Session, node: str, name: str, words: Sequence[str]) -> None:
+def control(session: CommandSession, node: str, name: str, words: Sequence[str]) -> None:
     if bare := [word for word in words if "=" not in word]:
         raise BadUsage(f"{bare[0]!r} is not a parameter such as queue=mails.")
     if name == "shutdown":

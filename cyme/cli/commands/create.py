@@ -13,7 +13,7 @@ from cyme.cli.local_paths import with_absolute_paths
 from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept, on_branch, option
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.cli.type_names import split_types
 from cyme.client.errors import NotFound
 from cyme.client.info import TypedInfo
@@ -54,7 +54,11 @@ _CREATED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES, kinds.CO
 @kept("--wait", "Wait until the worker of an instance runs.")
 @WAIT_TIMEOUT
 def create(
-    session: Session, words: Sequence[str], queues: str | None, branch: str | None, exist_ok: bool
+    session: CommandSession,
+    words: Sequence[str],
+    queues: str | None,
+    branch: str | None,
+    exist_ok: bool,
 ) -> int:
     names_and_type, parameters = split_words(words)
     if not names_and_type:
@@ -92,7 +96,7 @@ def create(
     return code
 
 
-def _app_labels(session: Session, parameters: Sequence[str]) -> Row:
+def _app_labels(session: CommandSession, parameters: Sequence[str]) -> Row:
     """Return the labels that a word such as ``labels.gpu=yes`` adds to, as it does in ``set``."""
     if any(word.startswith("labels.") for word in parameters):
         with suppress(NotFound):  # the app is created with its first instance

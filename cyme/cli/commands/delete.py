@@ -13,7 +13,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import NOWAIT, STOP_TIMEOUT, YES, command, kept, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.type_names import split_types
 from cyme.client.info import TypedInfo
 from cyme.client.replies.apps import LimitInfo
@@ -67,7 +67,7 @@ _DELETED = (
 @STOP_TIMEOUT
 @kept("--wait", "Wait until instances are gone.")
 def delete(
-    session: Session,
+    session: CommandSession,
     words: Sequence[str],
     everything: bool,
     labels: Mapping[str, str],
@@ -99,7 +99,9 @@ def delete(
     return code
 
 
-def _delete_one(session: Session, kind: kinds.ResourceKind[Any], name: str, *, force: bool) -> None:
+def _delete_one(
+    session: CommandSession, kind: kinds.ResourceKind[Any], name: str, *, force: bool
+) -> None:
     if kind is kinds.BRANCHES:
         _delete_branch(session, name, force=force)
     elif kind is kinds.GROUPS:
@@ -110,7 +112,7 @@ def _delete_one(session: Session, kind: kinds.ResourceKind[Any], name: str, *, f
 
 
 def _confirm(
-    session: Session, kind: kinds.ResourceKind[Any], names: Sequence[str], *, force: bool
+    session: CommandSession, kind: kinds.ResourceKind[Any], names: Sequence[str], *, force: bool
 ) -> None:
     if kind is kinds.QUEUES and force:
         last_queue.warn_of_deletion(session, session.need_app(), names)
@@ -122,7 +124,7 @@ def _confirm(
 
 
 def _chosen(
-    session: Session,
+    session: CommandSession,
     kind: kinds.ResourceKind[Any],
     names: Sequence[str],
     labels: Mapping[str, str],
@@ -145,7 +147,7 @@ def _chosen(
     return [row for row in rows if not (isinstance(row, LimitInfo) and row.is_deleted)]
 
 
-def _delete_branch(session: Session, name: str, *, force: bool) -> None:
+def _delete_branch(session: CommandSession, name: str, *, force: bool) -> None:
     """Delete a branch, and show where its instances move."""
     moves = session.client.branch_of(name).delete(force=force)
     session.info(f"The branch {name} is deleted.")
@@ -153,7 +155,7 @@ def _delete_branch(session: Session, name: str, *, force: bool) -> None:
         raise CommandFailed(f"Some instances of {name} run nowhere now.", Exit.PARTLY)
 
 
-def _delete_consumers(session: Session, names: Sequence[str], *, missing_ok: bool) -> int:
+def _delete_consumers(session: CommandSession, names: Sequence[str], *, missing_ok: bool) -> int:
     if len(names) < 2:  # noqa: PLR2004 - an instance and a queue
         raise BadUsage("Use: cyme delete consumer INSTANCE QUEUE.")
     instance, *queues = names

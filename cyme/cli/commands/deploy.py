@@ -14,7 +14,7 @@ from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, YES, command, option, tog
 from cyme.cli.parameters import parameters_with_files, split_words
 from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.replies.releases import ReleaseInfo
 from cyme.text.words import does
 
@@ -119,7 +119,7 @@ RELEASE_OPTIONS = together(
 @YES
 @RELEASE_OPTIONS
 def deploy(
-    session: Session,
+    session: CommandSession,
     words: Sequence[str],
     part: str | None,
     dry_run: bool,
@@ -160,7 +160,7 @@ def deploy(
     return shipping.deploy(lambda release: finish(session, release, "done", dry_run=False))
 
 
-def finish(session: Session, release: ReleaseInfo, goal: str, *, dry_run: bool) -> int:
+def finish(session: CommandSession, release: ReleaseInfo, goal: str, *, dry_run: bool) -> int:
     waits = not (dry_run or session.given.nowait or session.given.local)
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)

@@ -30,7 +30,7 @@ from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import OTHER_HARM
 from cyme.cli.rows import AnyRow, QueueRow, infos
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column, json_text, number, text_of
@@ -164,7 +164,7 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
 @typed_words(kinds.KINDS, "TYPE NAME...")
 @OUTPUT
 @performance.LAST
-def describe(session: Session, words: Sequence[str], span: str) -> None:
+def describe(session: CommandSession, words: Sequence[str], span: str) -> None:
     kind, names = split_types(words, kinds.KINDS)
     if not names and kind is kinds.APPS and session.app:
         names = [session.app]
@@ -183,7 +183,7 @@ def describe(session: Session, words: Sequence[str], span: str) -> None:
         warn_of_ignored("span")
 
 
-def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool:
+def _print_task_names(session: CommandSession, names: Sequence[str], span: str) -> bool:
     """Print the figures of words that are no ids of tasks; return whether they are names."""
     figures_of = session.patient_client.performance.task
     hours = performance.HOURS[span]
@@ -206,7 +206,9 @@ def _print_task_names(session: Session, names: Sequence[str], span: str) -> bool
     return True
 
 
-def print_details(session: Session, kind: kinds.ResourceKind[Any], names: Sequence[str]) -> None:
+def print_details(
+    session: CommandSession, kind: kinds.ResourceKind[Any], names: Sequence[str]
+) -> None:
     rows = rows_to_describe(session, kind, names)
     if not form_of(session).is_table:
         print_rows(session, kind, rows, single=len(rows) == 1)
@@ -217,7 +219,9 @@ def print_details(session: Session, kind: kinds.ResourceKind[Any], names: Sequen
         session.out_lines(_described(session, kind, row))
 
 
-def _described(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
+def _described(
+    session: CommandSession, kind: kinds.ResourceKind[Any], row: TypedInfo
+) -> Iterator[str]:
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     shown = _in_words(row)
     if isinstance(row, TaskDetailsInfo):
@@ -254,7 +258,9 @@ def _in_words(row: TypedInfo) -> Row:
     return shown
 
 
-def _sections(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
+def _sections(
+    session: CommandSession, kind: kinds.ResourceKind[Any], row: TypedInfo
+) -> Iterator[str]:
     if isinstance(row, InstanceInfo):
         yield from _figures(session, row)
         yield from _running(session, row)
@@ -286,7 +292,7 @@ def _links(links: Mapping[str, str]) -> Iterator[str]:
         yield from (one_line(f"  {name:{width}}  {url}") for name, url in links.items())
 
 
-def _tasks_of(session: Session, failure: FailureGroupInfo) -> list[SeenTaskInfo]:
+def _tasks_of(session: CommandSession, failure: FailureGroupInfo) -> list[SeenTaskInfo]:
     for state in (None, *OTHER_HARM):
         wanted = RowFilter(failure=failure.id, state=state, limit=_TASKS_MAX)
         if tasks := rows_of(session, kinds.TASKS, wanted):
@@ -294,7 +300,7 @@ def _tasks_of(session: Session, failure: FailureGroupInfo) -> list[SeenTaskInfo]
     return []
 
 
-def _example(session: Session, failure: FailureGroupInfo) -> Iterator[str]:
+def _example(session: CommandSession, failure: FailureGroupInfo) -> Iterator[str]:
     with suppress(NotFound, Unavailable):  # the history may have dropped the task, or be slow
         yield from _members(session, _traceback(session.client.task(failure.example)))
 
@@ -306,7 +312,7 @@ def _traceback(task: TaskDetailsInfo) -> Row:
     return {"traceback": f"{task.traceback.rstrip()}\n{task.exception or ''}".rstrip()}
 
 
-def _relatives(session: Session, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:
+def _relatives(session: CommandSession, row: SeenTaskInfo | ListedWorkflowInfo) -> Iterator[str]:
     """Yield a task's workflow, or its children if the workflow cannot be read."""
     if lines := list(workflows.lines_of(session, row.uuid)):
         yield from lines
@@ -327,7 +333,7 @@ def _advice(kind: kinds.ResourceKind[Any], row: TypedInfo) -> str:
 
 
 def _members(
-    session: Session, row: Mapping[str, Any], leave_out: Set[str] = frozenset()
+    session: CommandSession, row: Mapping[str, Any], leave_out: Set[str] = frozenset()
 ) -> Iterator[str]:
     shown = {name: value for name, value in row.items() if name not in leave_out}
     width = max((len(_label(name)) for name in shown), default=0)
@@ -362,7 +368,7 @@ def _arguments(schedule: ScheduleInfo) -> Row:
     return {name: value and json_text(value) for name, value in given.items()}
 
 
-def _runs(session: Session, row: ScheduleInfo) -> Iterator[str]:
+def _runs(session: CommandSession, row: ScheduleInfo) -> Iterator[str]:
     """Yield a schedule's next runs, in its time zone and in local time, and its last runs."""
     zone = _zone_named(row.timezone)
     there: Column[NextRunInfo] = column(row.timezone, lambda it: figures.clock_time(it.at, zone))
@@ -389,7 +395,9 @@ def _zone_named(name: str) -> tzinfo | None:
         return None
 
 
-def _instances(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) -> Iterator[str]:
+def _instances(
+    session: CommandSession, kind: kinds.ResourceKind[Any], row: TypedInfo
+) -> Iterator[str]:
     """Yield the instances of an app or a branch, or those that consume from a queue."""
     name = str(row[kind.key])
     row_filter = RowFilter(
@@ -408,7 +416,7 @@ def _instances(session: Session, kind: kinds.ResourceKind[Any], row: TypedInfo) 
         yield from table(session, kinds.INSTANCES.titled(*_OF_INSTANCES), rows, indent="  ")
 
 
-def _figures(session: Session, row: InstanceInfo) -> Iterator[str]:
+def _figures(session: CommandSession, row: InstanceInfo) -> Iterator[str]:
     """Yield the worker's resource usage; nothing if no branch reports it."""
     with suppress(ClientError):
         measured = vitals(session).instances.get(row.name)
@@ -420,7 +428,7 @@ def _figures(session: Session, row: InstanceInfo) -> Iterator[str]:
                 yield from table(session, _OF_PROCESSES, processes, indent="  ")
 
 
-def _running(session: Session, row: InstanceInfo) -> Iterator[str]:
+def _running(session: CommandSession, row: InstanceInfo) -> Iterator[str]:
     """Yield the worker's current tasks, the running ones first."""
     with suppress(ClientError):
         (worker,) = session.client.running_tasks(instance=row.name)
@@ -429,7 +437,7 @@ def _running(session: Session, row: InstanceInfo) -> Iterator[str]:
             yield from table(session, kinds.HELD_TASKS, worker.tasks[:_TASKS_MAX], indent="  ")
 
 
-def _history(session: Session, row: InstanceInfo) -> Iterator[str]:
+def _history(session: CommandSession, row: InstanceInfo) -> Iterator[str]:
     """Yield an instance's events. If its branch is unavailable, use the cluster's events."""
     app = row.app
     name = row.name

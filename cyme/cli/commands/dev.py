@@ -8,7 +8,7 @@ import click
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.errors import InvalidRequest
 from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
@@ -49,7 +49,7 @@ you save a file.""",
 @option("--no-schedules", "Do not send the periodic tasks.")
 @option("--debug", "Run one task at a time, with this terminal as its input and output.")
 def dev(
-    session: Session,
+    session: CommandSession,
     celery_app: str | None,
     python: str | None,
     port: int | None,

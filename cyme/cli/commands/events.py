@@ -12,7 +12,7 @@ from cyme.cli.moments import since
 from cyme.cli.options import BRANCH, FOLLOW, INSTANCE, LISTED, command, option
 from cyme.cli.printing import print_rows
 from cyme.cli.reading.cluster import EVENTS_MAX
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 _LIMIT = 100
 
@@ -47,7 +47,9 @@ _LIMIT = 100
 )
 @option("--tasks", "Show Celery's task events too.")
 @LISTED
-def events(session: Session, follow: bool, limit: int | None, tasks: bool, **filters: Any) -> None:
+def events(
+    session: CommandSession, follow: bool, limit: int | None, tasks: bool, **filters: Any
+) -> None:
     query: dict[str, Any] = {**filters, "app": session.given.app, "tasks": 1 if tasks else None}
     if follow:
         usual = EVENTS_FIRST if filters["since"] is None else None

@@ -15,7 +15,7 @@ import click
 from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.options import APP_NAME, INSTANCE, NOWAIT, command, on_branch, option
 from cyme.cli.options import Command as CommandLine
-from cyme.cli.session import AWAY, Session, present
+from cyme.cli.session import AWAY, CommandSession, present
 from cyme.client.errors import ClientError, ConnectionFailed
 
 if TYPE_CHECKING:
@@ -66,7 +66,11 @@ class _WithProgram(CommandLine):
 @option("--attach ID", "Follow a command that was started earlier.")
 @NOWAIT
 def execute(
-    session: Session, app_name: str | None, words: Sequence[str], attach: str | None, **options: Any
+    session: CommandSession,
+    app_name: str | None,
+    words: Sequence[str],
+    attach: str | None,
+    **options: Any,
 ) -> int:
     if session.given.local:
         raise BadUsage("exec needs a running branch; leave out --local.")
@@ -92,7 +96,9 @@ def execute(
     return run.exit_code or (Exit.PARTLY if run.lost_bytes and not attach else Exit.OK)
 
 
-def _start(session: Session, app: str, words: Sequence[str], options: dict[str, Any]) -> Command:
+def _start(
+    session: CommandSession, app: str, words: Sequence[str], options: dict[str, Any]
+) -> Command:
     if _has_input():
         session.warn(
             "cyme: the command gets no input. 'cyme-branch exec' on the machine passes it on."
@@ -112,7 +118,7 @@ def _start(session: Session, app: str, words: Sequence[str], options: dict[str, 
         raise CommandFailed(f"{error_text(exc)} {doubt}", exit_of(exc)) from exc
 
 
-def _follow(session: Session, app: str, run: Command) -> None:
+def _follow(session: CommandSession, app: str, run: Command) -> None:
     again = f"The command may still run; 'cyme exec {app} --attach {run.id}' follows it."
     try:
         with _forwarding_signals(run):

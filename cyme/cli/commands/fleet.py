@@ -15,7 +15,7 @@ from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, toge
 from cyme.cli.printing import form_of, print_result
 from cyme.cli.rollout import Rollout, check_rollout
 from cyme.cli.rows import infos
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
 from cyme.client import fleet
@@ -63,7 +63,7 @@ _WANTED = together(
 )
 @_WANTED
 @OUTPUT
-def diff(session: Session, file: str, env_file: Sequence[str], prune: str | None) -> int:
+def diff(session: CommandSession, file: str, env_file: Sequence[str], prune: str | None) -> int:
     plan = _plan(session, file, env_file, prune, to_apply=False)
     _show(session, plan)
     return Exit.FAILED if plan else Exit.OK
@@ -93,7 +93,7 @@ def diff(session: Session, file: str, env_file: Sequence[str], prune: str | None
 @wait_timeout("Give up after this many seconds. The limit also applies to each rolling step.")
 @OUTPUT
 def apply(
-    session: Session,
+    session: CommandSession,
     file: str,
     env_file: Sequence[str],
     prune: str | None,
@@ -152,7 +152,11 @@ def apply(
 @option("--env-file FILE", "Write the variables to this file.", type=click.Path(dir_okay=False))
 @option("--procfile", "Write the plain 'celery' command of each instance instead, as a Procfile.")
 def export(
-    session: Session, apps: Sequence[str], file: str | None, env_file: str | None, procfile: bool
+    session: CommandSession,
+    apps: Sequence[str],
+    file: str | None,
+    env_file: str | None,
+    procfile: bool,
 ) -> None:
     chosen = list(apps) or ([session.app] if session.app else None)
     exported = fleet.export(session.patient_client, chosen)
@@ -194,7 +198,12 @@ def _check_one_file() -> None:
 
 
 def _plan(
-    session: Session, file: str, env_file: Sequence[str], prune: str | None, *, to_apply: bool
+    session: CommandSession,
+    file: str,
+    env_file: Sequence[str],
+    prune: str | None,
+    *,
+    to_apply: bool,
 ) -> Plan:
     """Return the plan. If any part would be refused, print all faults and fail."""
     if prune and to_apply:
@@ -241,7 +250,7 @@ _UNSET = (
 )
 
 
-def _show(session: Session, plan: Plan) -> None:
+def _show(session: CommandSession, plan: Plan) -> None:
     changes = [
         {
             "action": change.action,
@@ -265,7 +274,7 @@ def _show(session: Session, plan: Plan) -> None:
             last_queue.warn_of_cancel(session, change.name, None)
 
 
-def _lines(session: Session, plan: Plan) -> Iterator[str]:
+def _lines(session: CommandSession, plan: Plan) -> Iterator[str]:
     for line in plan.lines():
         yield session.painted(one_line(str(line)), _PAINTS.get(line.mark))
     session.info(plan.summary())

@@ -28,7 +28,7 @@ from cyme.cli.reading.tasks import (
     read_sorted_tasks,
 )
 from cyme.cli.reading.waiting_tasks import WAITING_TASKS, read_waiting_tasks
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.columns import sorted_by
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
@@ -166,7 +166,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 )
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
 def get(
-    session: Session,
+    session: CommandSession,
     words: Sequence[str],
     follow: bool,
     sort: str | None,
@@ -216,7 +216,7 @@ def get(
     return Exit.PARTLY if is_data and not is_whole else Exit.OK
 
 
-def _print_waiting(session: Session, row_filter: RowFilter, *, redeliver: bool) -> int:
+def _print_waiting(session: CommandSession, row_filter: RowFilter, *, redeliver: bool) -> int:
     if row_filter.text:
         note_unsearched_arguments(session)
     form = form_of(session)
@@ -226,7 +226,7 @@ def _print_waiting(session: Session, row_filter: RowFilter, *, redeliver: bool) 
     return Exit.PARTLY if session.lacks and not form.is_table else Exit.OK
 
 
-def _print_other_harm(session: Session, row_filter: RowFilter) -> None:
+def _print_other_harm(session: CommandSession, row_filter: RowFilter) -> None:
     """Show a person the lost and the cured tasks too. A script asks for them with ``--state``."""
     form = form_of(session)
     if not form.is_table or session.given.no_headers:
@@ -244,7 +244,7 @@ def _kind_and_names(words: Sequence[str]) -> tuple[kinds.ResourceKind[Any], list
 
 
 def _read_sorted(
-    session: Session, kind: kinds.ResourceKind[Any], row_filter: RowFilter, sort: str | None
+    session: CommandSession, kind: kinds.ResourceKind[Any], row_filter: RowFilter, sort: str | None
 ) -> tuple[Sequence[TypedInfo], list[MissingPeriodInfo] | None, bool]:
     """Return the rows, the periods that they lack, and whether they are all that was asked for."""
     is_history = kind is kinds.TASKS and not row_filter.names
@@ -284,7 +284,7 @@ def _read_sorted(
 
 
 def _missing_periods(
-    session: Session, row_filter: RowFilter, rows: Sequence[TypedInfo]
+    session: CommandSession, row_filter: RowFilter, rows: Sequence[TypedInfo]
 ) -> list[MissingPeriodInfo]:
     if row_filter.queue:
         note_unknown_queues(session, row_filter)

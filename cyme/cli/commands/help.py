@@ -9,7 +9,7 @@ import click
 from cyme.cli.catalogue import NAMES, SECTIONS
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 _POSITION = """\
 --app, --url, --context, --state-dir and --timeout may also follow the command. Write the other
@@ -37,7 +37,7 @@ else to a branch of yours on this machine. 'cyme context show' shows which branc
     shell_complete=lambda _ctx, _argument, begun: [it for it in NAMES if it.startswith(begun)],
 )
 @option("--all", "List all commands, the shared options and the exit codes.", name="everything")
-def show_help(session: Session, words: Sequence[str], everything: bool) -> None:
+def show_help(session: CommandSession, words: Sequence[str], everything: bool) -> None:
     if words and everything:
         raise BadUsage("Name a command, or give --all, but not both.")
     ctx = click.get_current_context().find_root()

@@ -16,7 +16,7 @@ from cyme.cli.project.interpreters import find_python
 from cyme.cli.project.reading import Purpose, Request, read_project, source
 from cyme.cli.project.table_text import table_lines
 from cyme.cli.project.tree import search
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.replies.workers import RunningWorkerInfo
 from cyme.importing.files import Format
 from cyme.importing.fleets import Imported, import_files
@@ -64,7 +64,7 @@ and a first deploy then take the workers from there.""",
 )
 @option("--force", "Overwrite existing files.")
 def import_(
-    session: Session,
+    session: CommandSession,
     paths: Sequence[str],
     file: str | None,
     env_file: str | None,
@@ -122,7 +122,7 @@ def _check_targets(file: str | None, env_file: str | None, *, may_overwrite: boo
 
 
 def _print_table(
-    session: Session,
+    session: CommandSession,
     directory: Path,
     python: str | None,
     workers_from: str | None,
@@ -142,7 +142,7 @@ def _print_table(
             session.info(f"Not used: {candidate}.")
 
 
-def _running_worker(session: Session, node: str) -> RunningWorkerInfo:
+def _running_worker(session: CommandSession, node: str) -> RunningWorkerInfo:
     running = [each for each in session.client.workers() if each.state == "running"]
     for each in running:
         if node in {each.node, each.id} and each.queues:
@@ -155,7 +155,7 @@ def _running_worker(session: Session, node: str) -> RunningWorkerInfo:
 
 
 def _import_project(
-    session: Session, directory: Path, workers_from: str | None, given: Mapping[str, str]
+    session: CommandSession, directory: Path, workers_from: str | None, given: Mapping[str, str]
 ) -> Imported:
     """Import the workers that a first deploy would take, with the project's own environment."""
     environ = environment.whole()
@@ -181,7 +181,7 @@ def _import_project(
     return import_files(files, environ, app=session.given.app, given=found | {**given}, more=more)
 
 
-def _report_notes(session: Session, imported: Imported) -> None:
+def _report_notes(session: CommandSession, imported: Imported) -> None:
     """Print each note once, below the services that it concerns."""
     origins: dict[str, list[str]] = {}
     for origin, notes in imported.notes.items():
@@ -198,7 +198,7 @@ def _report_notes(session: Session, imported: Imported) -> None:
             session.info(f"  - {note}")
 
 
-def _report_variables(session: Session, imported: Imported, env_file: str | None) -> None:
+def _report_variables(session: CommandSession, imported: Imported, env_file: str | None) -> None:
     variables = imported.file.variables
     if missing := [*imported.needed, *(name for name in variables if variables[name] is None)]:
         session.warn(f"No file has a value for {', '.join(missing)}; set them for 'cyme apply'.")
@@ -206,7 +206,9 @@ def _report_variables(session: Session, imported: Imported, env_file: str | None
         session.warn("The fleet file refers to secret variables; --env-file FILE writes them.")
 
 
-def _report_steps(session: Session, imported: Imported, file: str, env_file: str | None) -> None:
+def _report_steps(
+    session: CommandSession, imported: Imported, file: str, env_file: str | None
+) -> None:
     apps = imported.fleet.apps
     instances = [each for app in apps.values() for each in app.instances.values()]
     count = len(instances)

@@ -9,7 +9,7 @@ from cyme.cli.commands.membership import set_address
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_data
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 
 @command(
@@ -41,7 +41,7 @@ from cyme.cli.session import Session
 )
 @OUTPUT
 def invite(
-    session: Session,
+    session: CommandSession,
     name: str | None,
     *,
     cluster_address: str | None,

@@ -10,7 +10,7 @@ from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import row_of
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.client.replies.apps import LimitInfo
 
 _NONE = "none"
@@ -36,7 +36,7 @@ _NONE = "none"
 @option("--per ARGUMENT", "Apply --at-once and --rate to each value of this argument.")
 @option("--total N", "With --per: run at most this many at a time over all values.")
 @OUTPUT
-def limit(session: Session, task: str, **options: str | None) -> Exit:
+def limit(session: CommandSession, task: str, **options: str | None) -> Exit:
     app = session.need_app()
     given = present(options)
     if not given:

@@ -13,7 +13,7 @@ from cyme.cli.files import read_text
 from cyme.cli.given import warn_of_ignored
 from cyme.cli.logins import store_authority, stored_authority, write_config
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.addresses import LOOPBACK, may_be_token
 from cyme.client.client import Client
 from cyme.client.connections import Connections
@@ -48,7 +48,7 @@ _DEFAULT_NAME = "default"
 )
 @option("--no-check", "Store the token without testing it.")
 def login(
-    session: Session, url: str | None, token_stdin: bool, ca: str | None, no_check: bool
+    session: CommandSession, url: str | None, token_stdin: bool, ca: str | None, no_check: bool
 ) -> None:
     if url is not None and url.startswith("cyme_") and "." not in url and ":" not in url:
         _accept_invitation(session, url)
@@ -60,7 +60,7 @@ def login(
         _store_token(session, url or session.given.url, token, ca, is_checked=not no_check)
 
 
-def _accept_invitation(session: Session, text: str) -> None:
+def _accept_invitation(session: CommandSession, text: str) -> None:
     try:
         invitation = invitation_in(text, Guest.PERSON)
     except ValueError as exc:
@@ -94,7 +94,7 @@ def _name_for(config: Config, authorities: Collection[str]) -> str:
 
 
 def _store_token(
-    session: Session, url: str | None, token: str | None, ca: str | None, *, is_checked: bool
+    session: CommandSession, url: str | None, token: str | None, ca: str | None, *, is_checked: bool
 ) -> None:
     config = read_config()
     usual = _DEFAULT_NAME if url else config.current or _DEFAULT_NAME

@@ -24,7 +24,7 @@ from cyme.cli.moments import When, since
 from cyme.cli.options import FOLLOW, INSTANCE, LEVEL, command, on_branch, option, selector
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import AWAY, Session
+from cyme.cli.session import AWAY, CommandSession
 from cyme.cli.text.clean import log_line, one_line
 from cyme.cli.text.paint import hue
 from cyme.client.errors import ClientError, NotFound
@@ -95,7 +95,7 @@ class Search(TypedDict):
 @selector("Show only instances with this label.")
 @option("--no-prefix", "Do not prefix lines with their instance.")
 def logs(
-    session: Session,
+    session: CommandSession,
     names: Sequence[str],
     follow: bool,
     tail: int | None,
@@ -136,7 +136,7 @@ def logs(
 class LogPrinter:
     """Prints lines. With ``with_names``, each starts with its instance's name in its own colour."""
 
-    def __init__(self, session: Session, *, with_names: bool) -> None:
+    def __init__(self, session: CommandSession, *, with_names: bool) -> None:
         self._session = session
         self._with_names = with_names
         self._names: list[str] = []
@@ -155,7 +155,7 @@ class LogPrinter:
 
 
 def _show(
-    session: Session,
+    session: CommandSession,
     printer: LogPrinter,
     sources: Sequence[Source],
     tail: int,
@@ -228,7 +228,9 @@ def _follow(followed: Followed, *, poll: Callable[[], Sequence[Source]] | None) 
 class Followed:
     """Followed logs. One thread reads each log, and queues actions for the main thread."""
 
-    def __init__(self, session: Session, printer: LogPrinter, tail: int, search: Search) -> None:
+    def __init__(
+        self, session: CommandSession, printer: LogPrinter, tail: int, search: Search
+    ) -> None:
         self.session = session
         self.sources: set[Source] = set()
         self._printer = printer
@@ -301,5 +303,5 @@ class Followed:
         self._put(self.sources.discard, source)
 
 
-def _instance(session: Session, source: Source) -> Instance:
+def _instance(session: CommandSession, source: Source) -> Instance:
     return session.client.apps.of(source.app).instances.of(source.name)

@@ -9,7 +9,7 @@ import click
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, YES, command, option
 from cyme.cli.printing import print_data
-from cyme.cli.session import MANY, Session
+from cyme.cli.session import MANY, CommandSession
 from cyme.client.errors import ConnectionFailed, Timeout
 from cyme.client.pinning import pinned
 from cyme.client.replies.cluster import AddressInfo, RotationInfo, RotationPlanInfo
@@ -34,7 +34,7 @@ _SETTLING_POLL_S = 1.0
 @option("--dry-run", "Only show what would happen.")
 @YES
 @OUTPUT
-def rotate_secret(session: Session, dry_run: bool) -> Exit:
+def rotate_secret(session: CommandSession, dry_run: bool) -> Exit:
     done = _rotated(session, dry_run=dry_run)
     if session.given.output is not None:
         print_data(session, done)
@@ -45,7 +45,7 @@ def rotate_secret(session: Session, dry_run: bool) -> Exit:
     return Exit.PARTLY if isinstance(done, RotationInfo) and done.unconfirmed else Exit.OK
 
 
-def _rotated(session: Session, *, dry_run: bool) -> RotationPlanInfo | RotationInfo:
+def _rotated(session: CommandSession, *, dry_run: bool) -> RotationPlanInfo | RotationInfo:
     """Rotate, and wait while the cluster finds out whether a silent branch runs."""
     membership = session.client.membership
     waited_s = 0.0
@@ -86,7 +86,7 @@ def _described(plan: RotationPlanInfo) -> str:
     return "; ".join(parts)
 
 
-def _report(session: Session, done: RotationInfo) -> None:
+def _report(session: CommandSession, done: RotationInfo) -> None:
     session.out(f"The cluster has a new secret, on {listed(done.branches)}.")
     if done.unconfirmed:
         session.warn(
@@ -124,7 +124,7 @@ def _report(session: Session, done: RotationInfo) -> None:
 @click.argument("address", metavar="[NAME[:PORT]]", required=False)
 @option("--unset", "Remove the address.")
 @OUTPUT
-def cluster_address(session: Session, address: str | None, unset: bool) -> None:
+def cluster_address(session: CommandSession, address: str | None, unset: bool) -> None:
     if unset and address is not None:
         raise BadUsage("Give an address or --unset, not both.")
     if address is not None:
@@ -140,7 +140,7 @@ def cluster_address(session: Session, address: str | None, unset: bool) -> None:
         session.out(shown.address)
 
 
-def set_address(session: Session, address: str) -> AddressInfo:
+def set_address(session: CommandSession, address: str) -> AddressInfo:
     """Set the lasting address, and warn if it does not work yet."""
     membership = session.client.membership
     made = membership.set_address(address)

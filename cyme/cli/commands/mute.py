@@ -13,7 +13,7 @@ from cyme.cli.given import warn_of_ignored
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result, table
 from cyme.cli.reading.cluster import vitals
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.columns import column
 from cyme.cli.text.tables import Column
@@ -57,7 +57,7 @@ _PROBLEMS: Sequence[Column[_Problem]] = (
 @option("--for SECONDS", "How long, up to 30d.  [default: 1h]", name="for_s", default=3600.0)
 @option("--note TEXT", "Why it is muted. Other operators see it.", default="")
 @OUTPUT
-def mute(session: Session, cause: str | None, subject: str, for_s: float, note: str) -> None:
+def mute(session: CommandSession, cause: str | None, subject: str, for_s: float, note: str) -> None:
     if cause is None:
         warn_of_ignored("for_s", "note")
         rows = [each for each in _problems(session) if not each.is_muted]
@@ -83,7 +83,7 @@ def mute(session: Session, cause: str | None, subject: str, for_s: float, note: 
 )
 @click.argument("cause")
 @click.argument("subject", required=False)
-def unmute(session: Session, cause: str, subject: str | None) -> Exit:
+def unmute(session: CommandSession, cause: str, subject: str | None) -> Exit:
     mutes = session.patient_client.mutes
     matching = [
         each
@@ -102,7 +102,7 @@ def unmute(session: Session, cause: str, subject: str | None) -> Exit:
     return each_of(session, matching, end)
 
 
-def _problems(session: Session) -> Sequence[_Problem]:
+def _problems(session: CommandSession) -> Sequence[_Problem]:
     """Return a row for each subject of each finding, and for the other alerts."""
     diagnosis = session.client.why()
     rows = [

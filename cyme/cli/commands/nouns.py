@@ -31,7 +31,7 @@ from cyme.cli.parameters import json_object
 from cyme.cli.printing import Form, print_data, print_rows, print_written
 from cyme.cli.reading import row_of, rows_of
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.text.words import did_you_mean
 
 
@@ -79,13 +79,13 @@ def _things(kind: ResourceKind[Any], description: str, *members: str) -> Noun:
 
     @command("list", f"List {kind.plural}.", group=noun)
     @LISTED
-    def list_all(session: Session) -> None:
+    def list_all(session: CommandSession) -> None:
         _list(session, kind, RowFilter(with_vitals=session.given.format is None))
 
     @command("get", f"Show one of the {kind.plural}.", group=noun)
     @name
     @OUTPUT
-    def get(session: Session, name: str) -> None:
+    def get(session: CommandSession, name: str) -> None:
         if session.given.format is not None:
             print_data(session, row_of(session, kind, name), Form("json"))
         else:
@@ -100,7 +100,7 @@ def _things(kind: ResourceKind[Any], description: str, *members: str) -> Noun:
     @together(*(click.argument(member, required=False) for member in members))
     @OUTPUT
     @NOWAIT
-    def add(session: Session, name: str | None, **given: Any) -> None:
+    def add(session: CommandSession, name: str | None, **given: Any) -> None:
         if given.get("options"):
             given["options"] = json_object(given["options"], "options of a queue")
         written = actions.create(session, kind, name, present(given), may_exist=True)
@@ -111,7 +111,7 @@ def _things(kind: ResourceKind[Any], description: str, *members: str) -> Noun:
     @option("--force", "Delete it even if others depend on it or its branch is gone.")
     @OUTPUT
     @NOWAIT
-    def delete(session: Session, name: str, force: bool) -> None:
+    def delete(session: CommandSession, name: str, force: bool) -> None:
         if kind is kinds.QUEUES and force:
             last_queue.warn_of_deletion(session, session.need_app(), [name])
         actions.delete(session, kind, name, force=force)
@@ -120,7 +120,7 @@ def _things(kind: ResourceKind[Any], description: str, *members: str) -> Noun:
     return noun
 
 
-def _list(session: Session, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
+def _list(session: CommandSession, kind: ResourceKind[Any], row_filter: RowFilter) -> None:
     rows = rows_of(session, kind, row_filter)
     if session.given.format is not None:
         print_data(session, [row[kind.key] for row in rows], Form("json"))
@@ -128,7 +128,7 @@ def _list(session: Session, kind: ResourceKind[Any], row_filter: RowFilter) -> N
         print_rows(session, kind, rows)
 
 
-def _print_ok(session: Session, kind: ResourceKind[Any], name: str) -> None:
+def _print_ok(session: CommandSession, kind: ResourceKind[Any], name: str) -> None:
     """Print the API's reply to a deletion, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, {"ok": "ok"}, Form("json"))
@@ -155,7 +155,7 @@ instances.add_command(autoscale)
 @command("stats", "Show the statistics that a worker reports.", group=instances)
 @click.argument("name", type=INSTANCE)
 @OUTPUT
-def _stats(session: Session, name: str) -> None:
+def _stats(session: CommandSession, name: str) -> None:
     app = actions.app_of(session, name)
     print_data(session, session.client.apps.of(app).instances.of(name).stats())
 
@@ -163,7 +163,7 @@ def _stats(session: Session, name: str) -> None:
 @command("list", "List the queues that an instance consumes from.", group=consumers)
 @click.argument("instance", required=False, type=INSTANCE)
 @LISTED
-def _list_consumers(session: Session, instance: str | None = None) -> None:
+def _list_consumers(session: CommandSession, instance: str | None = None) -> None:
     _list(session, kinds.CONSUMERS, RowFilter(names=[instance] if instance else []))
 
 
@@ -173,7 +173,7 @@ def _consumer_action(name: str, description: str, *, consumes: bool) -> None:
     @click.argument("queue", type=QUEUE)
     @OUTPUT
     @NOWAIT
-    def act(session: Session, instance: str, queue: str) -> None:
+    def act(session: CommandSession, instance: str, queue: str) -> None:
         if not consumes:
             last_queue.warn_of_cancel(session, instance, [queue])
         actions.set_consumer(session, instance, queue, consumes=consumes)

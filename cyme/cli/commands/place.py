@@ -13,7 +13,7 @@ from cyme.cli.kinds import ResourceKind
 from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, command, kept, option
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.columns import column
 from cyme.cli.waiting import wait_until_empty
 from cyme.client.branches import Move
@@ -53,7 +53,7 @@ _MOVES: ResourceKind[_MoveRow] = ResourceKind(
 @click.argument("branch", required=False, type=BRANCH)
 @OUTPUT
 @NOWAIT
-def move(session: Session, name: str, branch: str | None) -> None:
+def move(session: CommandSession, name: str, branch: str | None) -> None:
     print_written(session, kinds.INSTANCES, actions.move(session, name, branch))
 
 
@@ -72,7 +72,7 @@ def move(session: Session, name: str, branch: str | None) -> None:
 @YES
 @kept("--wait", "Wait until no worker is left on it.")
 @LISTED
-def drain(session: Session, branch: str, dry_run: bool) -> int:
+def drain(session: CommandSession, branch: str, dry_run: bool) -> int:
     session.given.warn_of_unread("app")  # before the question: the instances of all apps move
     branch_row = row_of(session, kinds.BRANCHES, branch)
     model = session.client.branch_of(branch)
@@ -98,7 +98,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
 
 @command("undrain", "Let a drained branch accept instances again.")
 @click.argument("branch", type=BRANCH)
-def undrain(session: Session, branch: str) -> None:
+def undrain(session: CommandSession, branch: str) -> None:
     session.client.branch_of(branch).undrain()
     session.info(f"The branch {branch} accepts instances again.")
 
@@ -111,7 +111,7 @@ def undrain(session: Session, branch: str) -> None:
 @option("--dry-run", "Only show which instances would move.")
 @YES
 @LISTED
-def rebalance(session: Session, dry_run: bool) -> int:
+def rebalance(session: CommandSession, dry_run: bool) -> int:
     session.given.warn_of_unread("app")  # as for a drain
     planned = session.client.rebalance(dry_run=True)
     if dry_run or not planned:
@@ -124,7 +124,9 @@ def rebalance(session: Session, dry_run: bool) -> int:
     return show_moves(session, moves)
 
 
-def show_moves(session: Session, moves: Sequence[Move], *, are_planned: bool = False) -> Exit:
+def show_moves(
+    session: CommandSession, moves: Sequence[Move], *, are_planned: bool = False
+) -> Exit:
     """Print moves. If an instance cannot move, return PARTLY if others have begun, else FAILED."""
     print_rows(
         session, _MOVES, [_MoveRow(asdict(each)) for each in moves], nothing="No instance moves."

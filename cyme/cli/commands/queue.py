@@ -30,7 +30,7 @@ from cyme.cli.options import (
 from cyme.cli.printing import print_data, print_result, print_rows
 from cyme.cli.queue_contents import print_contents
 from cyme.cli.reading.lookup import section_of
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
 from cyme.cli.text.columns import age, column, number
@@ -94,7 +94,7 @@ _JSON = "application/json"
 @WAIT_FOR_RESULT
 @OUTPUT
 def queue(
-    session: Session,
+    session: CommandSession,
     app_name: str,
     queue_name: str,
     url: str | None,
@@ -137,7 +137,7 @@ def _type_of(body: bytes | None) -> str | None:
     return _JSON if body.lstrip()[:1] in {b"{", b"["} else _FORM
 
 
-def print_sent(session: Session, task: Task) -> int:
+def print_sent(session: CommandSession, task: Task) -> int:
     """Print the id of a sent task or, with ``--wait``, its result."""
     if session.given.wait:
         session.info(f"The task id is {task.uuid}.")
@@ -146,7 +146,7 @@ def print_sent(session: Session, task: Task) -> int:
     return Exit.OK
 
 
-def app_of_task(session: Session, task: str) -> str:
+def app_of_task(session: CommandSession, task: str) -> str:
     """Return the app that the user named, or else the app in the task's events."""
     if session.app is not None:
         return session.app
@@ -159,7 +159,7 @@ def app_of_task(session: Session, task: str) -> str:
     return app
 
 
-def finish(session: Session, app: str, task: str) -> int:
+def finish(session: CommandSession, app: str, task: str) -> int:
     """Wait for a task, print its result, and return 0 if it succeeded, else 1."""
     timeout_s = session.given.wait_timeout_s
     ends_at = time.monotonic() + timeout_s
@@ -205,7 +205,7 @@ def _why_pending(task: Task, state: str, timeout_s: float) -> str:
     return f"The task {task.uuid} is not done after {timeout_s:g} s; it is {state}."
 
 
-def _lines(session: Session, value: Any) -> Iterator[str]:
+def _lines(session: CommandSession, value: Any) -> Iterator[str]:
     """Yield a task's result. For a URL task, yield the response body."""
     if isinstance(value, dict) and value.keys() >= {"status_code", "url", "headers", "content"}:
         session.info(f"{value['status_code']} {value['url']}")
@@ -230,7 +230,7 @@ def _words(metavar: str, *others: kinds.ResourceKind[Any]) -> Decorator:
 
 
 def _named(
-    session: Session, words: Sequence[str], *others: kinds.ResourceKind[Any]
+    session: CommandSession, words: Sequence[str], *others: kinds.ResourceKind[Any]
 ) -> tuple[kinds.ResourceKind[Any], str, str]:
     """Return the kind, app and name in ``words``. The kind defaults to a queue."""
     if has_type(words[0]) or any(words[0] in {each.singular, each.plural} for each in others):
@@ -266,7 +266,7 @@ _ONLY = option(
 )
 @_SWITCHED
 @_ONLY
-def pause(session: Session, words: Sequence[str], only: str | None) -> Exit:
+def pause(session: CommandSession, words: Sequence[str], only: str | None) -> Exit:
     if (task := task_pauses.task_in(session, words, only)) is not None:
         return task_pauses.pause(session, task, only)
     kind, app, name = _named(session, words, kinds.SCHEDULES)
@@ -297,7 +297,7 @@ def pause(session: Session, words: Sequence[str], only: str | None) -> Exit:
 )
 @_SWITCHED
 @_ONLY
-def resume(session: Session, words: Sequence[str], only: str | None) -> Exit:
+def resume(session: CommandSession, words: Sequence[str], only: str | None) -> Exit:
     if (task := task_pauses.task_in(session, words, only)) is not None:
         task_pauses.resume(session, task, only)
         return Exit.OK
@@ -335,7 +335,11 @@ def resume(session: Session, words: Sequence[str], only: str | None) -> Exit:
 @option("--redeliver", "Like --all, with RabbitMQ's messages. It marks them as redelivered.")
 @LISTED
 def peek(
-    session: Session, words: Sequence[str], limit: int | None, all_stages: bool, redeliver: bool
+    session: CommandSession,
+    words: Sequence[str],
+    limit: int | None,
+    all_stages: bool,
+    redeliver: bool,
 ) -> None:
     _, app, name = _named(session, words)
     if all_stages or redeliver:
@@ -367,7 +371,7 @@ def _nothing_in(app: str, queue: str, limited: str, doubt: str) -> str:
 @_words("[APP] QUEUE")
 @YES
 @OUTPUT
-def purge(session: Session, words: Sequence[str]) -> int:
+def purge(session: CommandSession, words: Sequence[str]) -> int:
     _, app, name = _named(session, words)
     stats = session.client.apps.of(app).queues.of(name).stats()
     depth = stats.depth  # None if the broker does not know it
@@ -402,7 +406,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
     return Exit.PARTLY if "limited" in done else Exit.OK
 
 
-def _warn_of_taken(session: Session, app: str, queue: str) -> None:
+def _warn_of_taken(session: CommandSession, app: str, queue: str) -> None:
     """Warn of the queue's tasks that workers have reserved, because a purge misses them."""
     with suppress(ClientError):  # the purge has succeeded even if this request fails
         taken = session.patient_client.cancel_tasks(

@@ -9,7 +9,7 @@ from cyme.cli.options import LISTED, command, option
 from cyme.cli.printing import form_of, print_rows
 from cyme.cli.reading.history import read_missing_periods
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 
 @command(
@@ -40,7 +40,7 @@ from cyme.cli.session import Session
     default=30,
     show_default=True,
 )
-def rank(session: Session, by: str, span: str, limit: int) -> None:
+def rank(session: CommandSession, by: str, span: str, limit: int) -> None:
     session.check_app()
     hours = performance.HOURS[span]
     ranking = session.patient_client.performance.ranking(

@@ -8,7 +8,7 @@ from shlex import join
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
@@ -30,7 +30,7 @@ from cyme.text.words import counted
 @option("--passed", "List the checks that have passed.")
 @option("--fail", "Exit with 1 if there is an item that is not muted.")
 @OUTPUT
-def review(session: Session, passed: bool, fail: bool) -> int:
+def review(session: CommandSession, passed: bool, fail: bool) -> int:
     found = session.patient_client.review(app=session.given.app)
     print_result(session, found, _lines(session, found, lists_passed=passed))
     if fail and found.open:
@@ -40,7 +40,7 @@ def review(session: Session, passed: bool, fail: bool) -> int:
     return Exit.UNREACHABLE if fail and is_blind else Exit.OK
 
 
-def _lines(session: Session, found: ReviewInfo, *, lists_passed: bool) -> Iterator[str]:
+def _lines(session: CommandSession, found: ReviewInfo, *, lists_passed: bool) -> Iterator[str]:
     items = found.open
     has_several_apps = len({each.app for each in items} - {""}) > 1
     for item in items:
@@ -55,7 +55,7 @@ def _lines(session: Session, found: ReviewInfo, *, lists_passed: bool) -> Iterat
     yield session.painted(_summary(found), Paint.BUSY if items or not found.passed else Paint.GOOD)
 
 
-def _item_lines(session: Session, item: ReviewItemInfo, *, names_app: bool) -> Iterator[str]:
+def _item_lines(session: CommandSession, item: ReviewItemInfo, *, names_app: bool) -> Iterator[str]:
     doubt = "" if item.is_certain else "Probably: "
     app = f" (app {item.app})" if names_app and item.app else ""
     yield session.painted(one_line(doubt + item.reason + app), Paint.BUSY)

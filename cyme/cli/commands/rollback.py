@@ -8,7 +8,7 @@ from cyme.cli import releases
 from cyme.cli.commands.deploy import RELEASE_OPTIONS, finish
 from cyme.cli.options import APP_NAME, command, option
 from cyme.cli.rows import infos
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.client.replies.releases import ReleaseInfo
 
 
@@ -30,7 +30,7 @@ from cyme.client.replies.releases import ReleaseInfo
 @option("--to N", "Return to the code and the settings of this release.", type=click.IntRange(1))
 @RELEASE_OPTIONS
 def rollback(
-    session: Session,
+    session: CommandSession,
     app_name: str | None,
     release: int | None,
     to: int | None,
@@ -54,7 +54,7 @@ def rollback(
     return finish(session, started, goal, dry_run=dry_run)
 
 
-def _nothing_left(session: Session, failed: ReleaseInfo) -> int:
+def _nothing_left(session: CommandSession, failed: ReleaseInfo) -> int:
     app = failed.app
     session.info(
         f"Nothing is left to take back. Release {failed.number} has ended: {failed.reason}"

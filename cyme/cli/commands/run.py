@@ -30,7 +30,7 @@ from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import infos
 from cyme.cli.scaling import pause_text
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.errors import NotFound, PreconditionFailed
 from cyme.client.replies.apps import ScalingInfo
 from cyme.client.replies.workers import InstanceInfo
@@ -58,7 +58,7 @@ class _Choice:
     def are_named(self) -> bool:
         return bool(self.row_filter.names)
 
-    def scaled_apps(self, session: Session) -> dict[str, list[ScalingInfo]]:
+    def scaled_apps(self, session: CommandSession) -> dict[str, list[ScalingInfo]]:
         """Return the policies of the apps that the user has chosen as a whole."""
         row_filter = self.row_filter
         if row_filter.names or row_filter.labels:
@@ -78,7 +78,7 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
     def decorate(function: Callable[..., int]) -> click.Command:
         @functools.wraps(function)
         def called(
-            session: Session,
+            session: CommandSession,
             names: Sequence[str],
             everything: bool,
             labels: Mapping[str, str],
@@ -112,11 +112,11 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
     cyme start -a shop --all
     """,
 )
-def start(session: Session, choice: _Choice) -> int:
+def start(session: CommandSession, choice: _Choice) -> int:
     return _start(session, choice)
 
 
-def _start(session: Session, choice: _Choice) -> int:
+def _start(session: CommandSession, choice: _Choice) -> int:
     rows = _to_start(choice)
     whole = choice.scaled_apps(session)
     code = actions.each_of(session, rows, partial(actions.start, session))
@@ -146,11 +146,11 @@ def _to_start(choice: _Choice) -> list[InstanceInfo]:
 @STOP_TIMEOUT
 @kept("--for SECONDS", "Start them again after this long.")
 @YES
-def stop(session: Session, choice: _Choice) -> int:
+def stop(session: CommandSession, choice: _Choice) -> int:
     return _stop(session, choice, f"Stop {_count(choice.rows)}")
 
 
-def _stop(session: Session, choice: _Choice, question: str) -> int:
+def _stop(session: CommandSession, choice: _Choice, question: str) -> int:
     rows = choice.rows
     whole = choice.scaled_apps(session)
     if session.given.for_s == 0:
@@ -167,7 +167,7 @@ def _stop(session: Session, choice: _Choice, question: str) -> int:
     return _wait(session, rows, code, waiting.is_stopped, "stopped")
 
 
-def _stop_one(session: Session, row: InstanceInfo) -> None:
+def _stop_one(session: CommandSession, row: InstanceInfo) -> None:
     try:
         actions.stop(session, row)
     except (NotFound, PreconditionFailed):
@@ -191,7 +191,7 @@ def _stop_one(session: Session, row: InstanceInfo) -> None:
 @STOP_TIMEOUT
 @AT_A_TIME
 @YES
-def restart(session: Session, choice: _Choice) -> int:
+def restart(session: CommandSession, choice: _Choice) -> int:
     rows = choice.rows
     are_named = choice.are_named
     if not are_named:
@@ -213,7 +213,7 @@ def restart(session: Session, choice: _Choice) -> int:
     return code
 
 
-def _without_stopped(session: Session, rows: Sequence[InstanceInfo]) -> list[InstanceInfo]:
+def _without_stopped(session: CommandSession, rows: Sequence[InstanceInfo]) -> list[InstanceInfo]:
     """Return the instances that can restart, and name the others."""
     stopped = [row.name for row in rows if row.state == "stopped" or not row.is_enabled]
     if stopped:
@@ -222,7 +222,7 @@ def _without_stopped(session: Session, rows: Sequence[InstanceInfo]) -> list[Ins
 
 
 def _wait(
-    session: Session, rows: Sequence[InstanceInfo], code: int, goal: waiting.Goal, what: str
+    session: CommandSession, rows: Sequence[InstanceInfo], code: int, goal: waiting.Goal, what: str
 ) -> int:
     if rows and session.given.wait and not code:
         waiting.wait_for(session, [row.name for row in rows], goal, what, before=rows)
@@ -234,12 +234,12 @@ def _count(rows: Sequence[InstanceInfo]) -> str:
 
 
 def _of_branch(
-    name: str, description: str, run: Callable[[Session, _Choice], int]
+    name: str, description: str, run: Callable[[CommandSession, _Choice], int]
 ) -> click.Command:
     @command(name, description)
     @on_branch("The branch.  [default: the one that the command talks to]")
     @YES
-    def act(session: Session, branch: str | None) -> int:
+    def act(session: CommandSession, branch: str | None) -> int:
         row_filter = RowFilter(branch=branch or here(session))
         rows = rows_of(session, kinds.INSTANCES, row_filter)
         if not rows:
@@ -254,13 +254,13 @@ def _at_once(verb: str, rows: Sequence[InstanceInfo], choice: _Choice) -> str:
     return f"{verb} {_count(rows)} of the branch {choice.row_filter.branch}{at_once}"
 
 
-def _restart_all(session: Session, choice: _Choice) -> int:
+def _restart_all(session: CommandSession, choice: _Choice) -> int:
     rows = _without_stopped(session, choice.rows)
     session.confirm(_at_once("Restart", rows, choice), len(rows))
     return actions.each_of(session, rows, partial(actions.restart, session))
 
 
-def _stop_all(session: Session, choice: _Choice) -> int:
+def _stop_all(session: CommandSession, choice: _Choice) -> int:
     return _stop(session, choice, _at_once("Stop", choice.rows, choice))
 
 

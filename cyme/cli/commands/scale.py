@@ -30,7 +30,7 @@ from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.workers import instance
 from cyme.cli.rows import infos
 from cyme.cli.scaling import clock_time
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.models.worker_options import own_without_beat, runs_beat
 from cyme.text.words import counted
@@ -89,7 +89,7 @@ that do not run, then temporary ones, then the youngest.""",
 @WAIT_TIMEOUT
 @OUTPUT
 def scale(
-    session: Session,
+    session: CommandSession,
     app_name: str | None,
     count: int | None,
     prefix: str | None,
@@ -144,7 +144,7 @@ def _check_policy_options(
 
 
 def _scale_to(
-    session: Session,
+    session: CommandSession,
     app_name: str,
     count: int,
     prefix: str | None,
@@ -211,7 +211,11 @@ def _scale_to(
 
 
 def _create(
-    session: Session, app: AppInfo, members: Mapping[str, Any], beat_heir: str | None, name: str
+    session: CommandSession,
+    app: AppInfo,
+    members: Mapping[str, Any],
+    beat_heir: str | None,
+    name: str,
 ) -> None:
     """Create an instance. Only ``beat_heir`` inherits a beat: two send each periodic task twice."""
     of_app = None if name == beat_heir else app.arguments
@@ -259,7 +263,7 @@ def _own(model: InstanceInfo | None) -> dict[str, Any]:
 @click.argument("least", metavar="[MIN]", required=False, type=click.IntRange(1))
 @OUTPUT
 @NOWAIT
-def autoscale(session: Session, name: str, most: int | None, least: int | None) -> None:
+def autoscale(session: CommandSession, name: str, most: int | None, least: int | None) -> None:
     wants_data = session.given.format is not None or session.given.output is not None
     given = present({"max": most, "min": least})
     if given:

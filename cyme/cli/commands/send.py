@@ -24,7 +24,7 @@ from cyme.cli.options import (
 )
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_rows
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.columns import column
 from cyme.client.replies.apps import TakenOverInfo
 from cyme.text.repeated_options import overridden
@@ -72,7 +72,7 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
 @WAIT_FOR_RESULT
 @OUTPUT
 def send(
-    session: Session,
+    session: CommandSession,
     first: str,
     args: Sequence[str],
     kwarg: Sequence[str],
@@ -116,7 +116,7 @@ A failure runs again only once. The same correction a second time prints the fir
 @WAIT_FOR_RESULT
 @OUTPUT
 def correct(
-    session: Session,
+    session: CommandSession,
     uuid: str,
     args: Sequence[str],
     arg: Sequence[str],
@@ -154,7 +154,7 @@ def correct(
 @click.argument("name", metavar="SCHEDULE", type=SCHEDULE)
 @WAIT_FOR_RESULT
 @OUTPUT
-def run(session: Session, name: str) -> int:
+def run(session: CommandSession, name: str) -> int:
     task = session.client.apps.of(session.need_app()).schedules.of(name).run()
     return print_sent(session, task)
 
@@ -174,7 +174,7 @@ stopped. Stop beat first. The command refuses while a beat runs on the machine o
 @click.argument("app_name", metavar="[APP]", required=False, type=APP_NAME)
 @option("--dry-run", "Only show what would be done.")
 @LISTED
-def take_over(session: Session, app_name: str | None, dry_run: bool) -> int:
+def take_over(session: CommandSession, app_name: str | None, dry_run: bool) -> int:
     app_name = session.need_app(app_name)
     taken = session.client.apps.of(app_name).schedules.take_over(dry_run=dry_run)
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")

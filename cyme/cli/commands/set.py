@@ -12,7 +12,7 @@ from cyme.cli.options import AT_A_TIME, NOWAIT, OUTPUT, command, option, wait_ti
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
 from cyme.cli.reading import row_of
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.type_names import split_types
 from cyme.client.replies.apps import QueueInfo, ScheduleInfo
 from cyme.client.replies.releases import ReleaseInfo
@@ -45,7 +45,7 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 @wait_timeout("Give each step this many seconds.")
 @OUTPUT
 @NOWAIT
-def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int:
+def set_parameters(session: CommandSession, words: Sequence[str], rolling: bool) -> int:
     names_and_type, parameters = split_words(words)
     if not names_and_type or not parameters:
         raise BadUsage("Use: cyme set TYPE NAME PARAMETER=VALUE.")
@@ -77,7 +77,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
     return actions.each_of(session, names, change)
 
 
-def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
+def _set_rolling(session: CommandSession, app: str, parameters: Sequence[str]) -> int:
     before = row_of(session, kinds.APPS, app)
     members = with_absolute_paths(session, parameters_in(parameters, before))
     if None in members.values():
@@ -92,7 +92,7 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     return Exit.OK
 
 
-def _report_release(session: Session, app: str, before: ReleaseInfo | None) -> None:
+def _report_release(session: CommandSession, app: str, before: ReleaseInfo | None) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
         if before and before.number != release.number and before.kind != "change":
             session.warn(f"The change ends release {before.number} by {before.by}.")

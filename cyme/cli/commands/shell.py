@@ -9,7 +9,7 @@ from typing import Any
 import cyme
 from cyme.cli.exits import CommandFailed
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.errors import CymeError
 
 
@@ -25,7 +25,7 @@ from cyme.errors import CymeError
 )
 @option("-c, --command CODE", "Run this code and exit.", name="code")
 @option("--plain", "Use Python's own shell even if IPython is installed.")
-def shell(session: Session, code: str | None, plain: bool) -> int:
+def shell(session: CommandSession, code: str | None, plain: bool) -> int:
     names = _names(session)
     if code is not None or not sys.stdin.isatty():
         source = code if code is not None else sys.stdin.read()
@@ -50,7 +50,7 @@ def shell(session: Session, code: str | None, plain: bool) -> int:
     return 0
 
 
-def _names(session: Session) -> dict[str, Any]:
+def _names(session: CommandSession) -> dict[str, Any]:
     from cyme import client as models  # noqa: PLC0415 - only the shell needs the whole client
 
     names: dict[str, Any] = {name: getattr(models, name) for name in getattr(models, "__all__", ())}

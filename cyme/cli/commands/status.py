@@ -19,7 +19,7 @@ from cyme.cli.reading.cluster import alerts_in, vitals
 from cyme.cli.reading.queues import limited, limits_at_hand
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import infos
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.task_pauses import pause_text
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
@@ -90,7 +90,7 @@ class _Status(NamedTuple):
 @click.argument("names", nargs=-1, metavar="[INSTANCE]...", type=INSTANCE)
 @option("-q, --quiet", "Print nothing; only return 0 or 1.")
 @OUTPUT
-def status(session: Session, names: Sequence[str], quiet: bool) -> int:
+def status(session: CommandSession, names: Sequence[str], quiet: bool) -> int:
     if names:
         rows = rows_of(session, kinds.INSTANCES, RowFilter(names=names))
         if not quiet:
@@ -103,7 +103,7 @@ def status(session: Session, names: Sequence[str], quiet: bool) -> int:
     return Exit.OK if cluster.ok else Exit.FAILED
 
 
-def _cluster(session: Session) -> _Status:
+def _cluster(session: CommandSession) -> _Status:
     diagnosis = _diagnosis(session)
     instances = rows_of(session, kinds.INSTANCES, RowFilter())
     branches = infos(session.client.all_branches())
@@ -169,7 +169,7 @@ def _cluster(session: Session) -> _Status:
     )
 
 
-def _diagnosis(session: Session) -> DiagnosisInfo:
+def _diagnosis(session: CommandSession) -> DiagnosisInfo:
     """Return the diagnosis, which is empty if the branch does not run."""
     try:
         diagnosis = diagnose(session, None, session.given.app)
@@ -208,14 +208,14 @@ def _state(row: InstanceInfo, *, is_well: bool) -> str:
     return "restarting" if is_restarting else row.state
 
 
-def _branches_lines(session: Session, cluster: _Status) -> Iterator[str]:
+def _branches_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     counted = Counter(cluster.branches) - Counter(cluster.gone.values())
     yield f"branches   {_counted(session, counted)}"
     if cluster.gone:
         yield f"gone       {one_line(listed(list(cluster.gone)))} (no instance is left there)"
 
 
-def _lines(session: Session, cluster: _Status) -> Iterator[str]:
+def _lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     yield from _branches_lines(session, cluster)
     yield from _workers_lines(session, cluster)
     yield from _waiting_lines(cluster)
@@ -250,14 +250,14 @@ def _lines(session: Session, cluster: _Status) -> Iterator[str]:
 
 
 def _section(
-    session: Session, columns: Sequence[Column[InfoT]], rows: Sequence[InfoT]
+    session: CommandSession, columns: Sequence[Column[InfoT]], rows: Sequence[InfoT]
 ) -> Iterator[str]:
     if rows:
         yield ""
         yield from table(session, columns, rows)
 
 
-def _workers_lines(session: Session, cluster: _Status) -> Iterator[str]:
+def _workers_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     others = cluster.unmanaged_workers
     if cluster.instances or not others:
         yield f"instances  {_counted(session, cluster.instances)}"
@@ -266,7 +266,7 @@ def _workers_lines(session: Session, cluster: _Status) -> Iterator[str]:
         yield f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
 
 
-def _warning_lines(session: Session, cluster: _Status) -> Iterator[str]:
+def _warning_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     for warning in cluster.warnings:
         if warning not in (cluster.verdict or ""):
             yield f"warning    {session.painted(one_line(warning), Paint.BUSY)}"
@@ -290,7 +290,7 @@ def _waiting_lines(cluster: _Status) -> Iterator[str]:
             yield f"warning    {one_line(each.warning)}"
 
 
-def _counted(session: Session, states: Mapping[str, int]) -> str:
+def _counted(session: CommandSession, states: Mapping[str, int]) -> str:
     if not states:
         return "none"
     return ", ".join(

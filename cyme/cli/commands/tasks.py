@@ -26,7 +26,7 @@ from cyme.cli.printing import print_data
 from cyme.cli.reading.task_values import list_taken
 from cyme.cli.reading.tasks import note_unsearched_arguments
 from cyme.cli.reruns import FORCE_RERUN
-from cyme.cli.session import Session, present
+from cyme.cli.session import CommandSession, present
 from cyme.cli.text import figures
 from cyme.client.replies.tasks import CancelledInfo
 from cyme.text.words import counted
@@ -57,7 +57,7 @@ _FILTERS = together(
 
 
 def _chosen(
-    session: Session, uuids: Sequence[str], filters: Mapping[str, Any], *, dry_run: bool
+    session: CommandSession, uuids: Sequence[str], filters: Mapping[str, Any], *, dry_run: bool
 ) -> dict[str, Any]:
     """Return the given filters. Refuse a mix of filters and task ids."""
     is_all = filters["is_all"]
@@ -82,7 +82,7 @@ def _chosen(
     return present({"app": session.app, **chosen})
 
 
-def _searches_arguments(session: Session, given: bool | None) -> bool:
+def _searches_arguments(session: CommandSession, given: bool | None) -> bool:
     """Arguments let a search take more tasks, so it reads them only on request."""
     if given is not None:
         return given
@@ -122,7 +122,7 @@ that cannot run again gives 5.""",
 @NOWAIT
 @OUTPUT
 def retry(
-    session: Session,
+    session: CommandSession,
     uuids: Sequence[str],
     dry_run: bool,
     rate: float | None,
@@ -179,7 +179,7 @@ longer allow that, the command reports why and sends nothing.""",
 @option("--rate N", "Send at most this many tasks a second.  [default: 50]", type=float)
 @NOWAIT
 @OUTPUT
-def continue_(session: Session, uuid: str, dry_run: bool, rate: float | None) -> int:
+def continue_(session: CommandSession, uuid: str, dry_run: bool, rate: float | None) -> int:
     result = session.patient_client.continue_workflow(uuid, rate=rate, dry_run=dry_run)
     sending = result.retry
     if not session.given.nowait:
@@ -246,7 +246,7 @@ exits with 8 if it cannot read, reach or end a task, and explains why.""",
 @YES
 @OUTPUT
 def cancel(
-    session: Session, uuids: Sequence[str], dry_run: bool, terminate: bool, **filters: Any
+    session: CommandSession, uuids: Sequence[str], dry_run: bool, terminate: bool, **filters: Any
 ) -> int:
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
     results: list[CancelledInfo] = []

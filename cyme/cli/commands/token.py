@@ -13,7 +13,7 @@ from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.models.access import FIRST_ADMIN, STORE_LACKS_REVOCATION, THE_STORE
 from cyme.text.words import listed
 
@@ -49,7 +49,7 @@ token = Group(
 @option("--all-branches", "This is the default.", expose_value=False)
 @option("--expires SECONDS", "Expire after this time, such as 30d.")
 @OUTPUT
-def create(session: Session, name: str, *, role: str, expires: float | None) -> None:
+def create(session: CommandSession, name: str, *, role: str, expires: float | None) -> None:
     session.check_app()
     app = session.given.app  # a default app of the context does not count
     made = session.client.cluster_tokens.create(name, role, expires_s=expires, app=app)
@@ -73,7 +73,7 @@ def create(session: Session, name: str, *, role: str, expires: float | None) -> 
 @command("list", "List all tokens and invitations, and who made them.", group=token)
 @on_branch("List only the tokens that this branch accepts.")
 @LISTED
-def list_tokens(session: Session, branch: str | None) -> None:
+def list_tokens(session: CommandSession, branch: str | None) -> None:
     print_rows(session, kinds.TOKENS, rows_of(session, kinds.TOKENS, RowFilter(branch=branch)))
 
 
@@ -90,7 +90,7 @@ def list_tokens(session: Session, branch: str | None) -> None:
 @on_branch("Revoke the token in this branch's list, such as its admin.token.")
 @option("--all-branches", "For the name admin: revoke the admin.token of every running branch.")
 def revoke(
-    session: Session,
+    session: CommandSession,
     name: str,
     *,
     cascade: bool,
@@ -110,7 +110,7 @@ def revoke(
     return Exit.OK
 
 
-def _revoke_at(session: Session, name: str, branch: str, *, force: bool) -> None:
+def _revoke_at(session: CommandSession, name: str, branch: str, *, force: bool) -> None:
     tokens = session.client.branch_of(branch).tokens
     is_shared = any(each.name == name for each in session.client.cluster_tokens.infos())
     if is_shared and not any(each.name == name for each in tokens.all()):
@@ -121,7 +121,7 @@ def _revoke_at(session: Session, name: str, branch: str, *, force: bool) -> None
 
 
 def _revoke_everywhere(
-    session: Session, name: str, *, cascade: bool, force: bool, is_sure: bool
+    session: CommandSession, name: str, *, cascade: bool, force: bool, is_sure: bool
 ) -> Exit:
     access = session.client.cluster_tokens.access()
     made = sorted({each.name for each in session.client.cluster_tokens.access(made_by=name).tokens})

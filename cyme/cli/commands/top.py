@@ -9,7 +9,7 @@ import click
 from cyme.cli import environment
 from cyme.cli.live.view import SORTS, View, poll, view_lines
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 
 @command(
@@ -38,7 +38,7 @@ from cyme.cli.session import Session
     show_default=True,
 )
 @option("--once", "Print it once and exit.")
-def top(session: Session, period_s: float, sort: str, once: bool) -> None:
+def top(session: CommandSession, period_s: float, sort: str, once: bool) -> None:
     view = View(sort=sort)
     if once or not (environment.is_terminal(sys.stdin) and environment.is_terminal(sys.stdout)):
         lines = view_lines(poll(session), view, session.width, None, colour=session.colour)

@@ -7,14 +7,14 @@ import platform
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.reading.cluster import here
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.runtime.build import build_version
 
 
 @command("version", "Show the versions of this program and of the branch that it talks to.")
 @option("--client", "Do not ask a branch.", name="client_only")
 @OUTPUT
-def version(session: Session, client_only: bool) -> None:
+def version(session: CommandSession, client_only: bool) -> None:
     own = build_version()
     python = platform.python_version()
     of_branch = None

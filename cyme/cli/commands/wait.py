@@ -17,7 +17,7 @@ from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.releases import await_verdict, check_outcome, open_release
 from cyme.cli.rows import infos
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.figures import parsed
 from cyme.cli.type_names import split_types
 from cyme.client.replies.health import QueueVitalsInfo
@@ -72,7 +72,7 @@ _VERDICT_TIMEOUT_S = 600.0
 @WAIT_TIMEOUT
 @OUTPUT
 def wait(
-    session: Session,
+    session: CommandSession,
     words: Sequence[str],
     state: str | None,
     *,
@@ -114,7 +114,7 @@ def wait(
 
 
 def _wait_for_instances(
-    session: Session, kind: kinds.ResourceKind[Any], names: list[str], state: str
+    session: CommandSession, kind: kinds.ResourceKind[Any], names: list[str], state: str
 ) -> int:
     awaited: list[ReleaseInfo | None] = []
     if kind is kinds.APPS:
@@ -142,7 +142,7 @@ def _unseen_s(app: AppInfo, instance: InstanceInfo) -> float:
     return min(SEEN_S, max(0.0, SEEN_S - (seen - changed).total_seconds()))
 
 
-def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
+def _wait_for_queues(session: CommandSession, names: Sequence[str]) -> None:
     timeout_s = session.given.wait_timeout_s
     rows = rows_of(session, kinds.QUEUES, RowFilter(names=names))
     filled_at = time.monotonic()
@@ -172,7 +172,7 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
     waiting.until(session, timeout_s, are_empty)
 
 
-def _waiting(session: Session, app: str, queue: str, stats: QueueVitalsInfo) -> int | None:
+def _waiting(session: CommandSession, app: str, queue: str, stats: QueueVitalsInfo) -> int | None:
     """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
     if stats.depth_doubt and not stats.waiting:
         return None

@@ -15,7 +15,7 @@ from cyme.cli.commands.dev import check_worker_command
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import PROTECTING
 from cyme.cli.options import command, option
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.runtime.windows import IS_WINDOWS, needs_wsl
@@ -73,7 +73,7 @@ _FLEET_FILE = click.Path(readable=False)
 @option("--tls-cert FILE", "The client certificate for the broker.", type=_FILE)
 @option("--tls-key FILE", "The key of that certificate.", type=_FILE)
 def watch(
-    session: Session,
+    session: CommandSession,
     words: Sequence[str],
     port: int | None,
     celery_app: str | None,
@@ -149,7 +149,7 @@ def _with_fleet_file(path: str | None, *, prunes: bool) -> dict[str, str]:
     return variables
 
 
-def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
+def _with_read_only(session: CommandSession, state: Path, own: Path) -> dict[str, str]:
     """Return the variables with which a watch starts although only its volume can be written."""
     if os.access(state, os.F_OK) or is_writable(state) or not is_writable(own):
         return {}
@@ -161,7 +161,7 @@ def _with_read_only(session: Session, state: Path, own: Path) -> dict[str, str]:
     return {"CYME_STATE_DIR": str(shared)}
 
 
-def _warn_of_flower(session: Session) -> None:
+def _warn_of_flower(session: CommandSession) -> None:
     """Somebody who comes from Flower may believe that its variables protect a watch."""
     for name in PROTECTING:
         if environment.variable(variable := f"FLOWER_{name.upper()}"):
@@ -179,11 +179,11 @@ def _name(own: Mapping[str, str], chosen: Mapping[str, str], app: str | None) ->
     )
 
 
-def _given_app(session: Session) -> str | None:
+def _given_app(session: CommandSession) -> str | None:
     return session.given.app or environment.variable(_NAME)
 
 
-def _app_name(session: Session, unnamed_directory: Path | None) -> str | None:
+def _app_name(session: CommandSession, unnamed_directory: Path | None) -> str | None:
     """Return the name of the app. A shell's default app must not hide an existing history."""
     if named := _given_app(session):
         return named

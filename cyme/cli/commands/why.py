@@ -10,7 +10,7 @@ import click
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, Named, command, option
 from cyme.cli.printing import print_result
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
@@ -37,7 +37,7 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 )
 @click.argument("subject", required=False, type=_SUBJECT)
 @OUTPUT
-def why(session: Session, subject: str | None) -> int:
+def why(session: CommandSession, subject: str | None) -> int:
     # A default app chooses among queues of one name, but must not hide the findings of others.
     app = session.app if subject else session.given.app
     diagnosis = diagnose(session, subject, app)
@@ -51,19 +51,21 @@ def why(session: Session, subject: str | None) -> int:
     return Exit.OK if diagnosis.is_whole else Exit.UNREACHABLE
 
 
-def _point_to_review(session: Session, app: str | None) -> None:
+def _point_to_review(session: CommandSession, app: str | None) -> None:
     with suppress(ClientError):  # this is only a hint
         if items := session.client.review(app=app or None).open:
             mistakes = counted(len(items), "mistake")
             session.info(f"'cyme review' names {mistakes} that may do harm later.")
 
 
-def diagnose(session: Session, subject: str | None, app: str | None) -> DiagnosisInfo:
+def diagnose(session: CommandSession, subject: str | None, app: str | None) -> DiagnosisInfo:
     """Return the diagnosis of a subject, or else of an app, or else of the cluster."""
     return session.client.why(subject, app=app or None)
 
 
-def _diagnosis(session: Session, diagnosis: DiagnosisInfo, *, is_about_all: bool) -> Iterator[str]:
+def _diagnosis(
+    session: CommandSession, diagnosis: DiagnosisInfo, *, is_about_all: bool
+) -> Iterator[str]:
     if diagnosis.task_state and diagnosis.task_state != diagnosis.summary:
         yield one_line(diagnosis.task_state)
         yield ""
@@ -86,7 +88,7 @@ def _diagnosis(session: Session, diagnosis: DiagnosisInfo, *, is_about_all: bool
             yield f"{title}: {one_line('; '.join(texts))}."
 
 
-def finding_lines(session: Session, findings: Sequence[FindingInfo]) -> Iterator[str]:
+def finding_lines(session: CommandSession, findings: Sequence[FindingInfo]) -> Iterator[str]:
     """Yield each finding with its evidence and its remedy."""
     has_several_apps = len({each.app for each in findings} - {""}) > 1
     for index, finding in enumerate(findings):
@@ -127,12 +129,12 @@ def muted_lines(findings: Sequence[FindingInfo]) -> Iterator[str]:
 @click.argument("uuid", metavar="TASK|INSTANCE", type=Named("instance", "task"))
 @option("--all", "Show all threads of its process.", name="everything")
 @OUTPUT
-def stack(session: Session, uuid: str, everything: bool) -> None:
+def stack(session: CommandSession, uuid: str, everything: bool) -> None:
     task_stack = session.client.stack(uuid)
     print_result(session, task_stack, _frames(session, task_stack, everything=everything))
 
 
-def _frames(session: Session, task_stack: StackInfo, *, everything: bool) -> Iterator[str]:
+def _frames(session: CommandSession, task_stack: StackInfo, *, everything: bool) -> Iterator[str]:
     name = task_stack.name or "The task"
     session.info(f"{name} runs on {task_stack.instance} as process {task_stack.pid}:")
     for thread in task_stack.threads[: None if everything else 1]:

@@ -27,7 +27,7 @@ from cyme.cli.project.table import FILE, read_for_dev
 from cyme.cli.project.tree import search
 from cyme.cli.project.variables import Variables, variables_in
 from cyme.cli.project.workers import Workers
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.client import Client
 from cyme.text.words import first_few, listed
 from cyme.values import replace
@@ -41,7 +41,7 @@ _OF_APPLICATION: Final = frozenset({"celery_app", "worker_command"})
 
 
 def run_dev(
-    session: Session,
+    session: CommandSession,
     *,
     celery_app: str | None,
     python: str | None,
@@ -110,7 +110,7 @@ def _with_table(request: Request, table: Mapping[str, Any]) -> Request:
 
 
 def _run_branch(
-    session: Session,
+    session: CommandSession,
     reading: Reading,
     interpreter: Interpreter,
     files: Sequence[Path],
@@ -226,7 +226,7 @@ def _terminal() -> str:
     return os.ttyname(sys.stdin.fileno())
 
 
-def _state_dir(session: Session) -> Path:
+def _state_dir(session: CommandSession) -> Path:
     given = session.given.state_dir
     session.given.warn_of_unread()  # the command runs until Ctrl-C
     state = Path(given).absolute() if given else registry.state_dir(environment.whole())

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.clean import log_line
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.worker_protocol.dev import WRITER
@@ -35,7 +35,7 @@ _LABEL_COLUMNS: Final = 8
 class Transcript:
     """Writes lines to standard output, and follows the logs of workers."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: CommandSession) -> None:
         self._session = session
         self._awaited: set[Path] = set()
         self._logs: list[BinaryIO] = []

@@ -21,7 +21,7 @@ from cyme.cli.live.view import SORTS, Snapshot, View, poll, view_lines
 from cyme.errors import CymeError
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 _LEAVE = "\x1b[?7h\x1b[?25h\x1b[?1049l"
@@ -69,7 +69,7 @@ class Screen:
         self.output.flush()
 
 
-def run(session: Session, view: View, period_s: float) -> None:
+def run(session: CommandSession, view: View, period_s: float) -> None:
     """Show the screen until the user presses q or Ctrl-C."""
     snapshot = poll(session)
     polled_at = time.monotonic()

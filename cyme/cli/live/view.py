@@ -29,7 +29,7 @@ from cyme.client.replies.health import (
 from cyme.client.replies.workers import InstanceInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: Branches and queues each get this many rows on a short screen, and more on a tall one.
 _SECTION_ROWS_MIN = 3
@@ -62,7 +62,7 @@ class Snapshot:
     at: float = 0.0  # Unix time
 
 
-def poll(session: Session) -> Snapshot:
+def poll(session: CommandSession) -> Snapshot:
     """Fetch a snapshot of the cluster."""
     app = session.app
     cluster = session.client.cluster()

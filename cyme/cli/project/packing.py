@@ -17,14 +17,14 @@ from cyme.importing.services import text_of
 from cyme.text.words import counted, does, first_few, listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client.packing import Project
 
 SHOWN_MAX: Final = 10
 UNTRACKED_SHOWN_MAX: Final = 100
 
 
-def report(session: Session, project: Project, build: str | None = None) -> None:
+def report(session: CommandSession, project: Project, build: str | None = None) -> None:
     """Print the lines about a project's files. ``build`` is the command of ``--build``."""
     origin = f" of commit {project.commit[:10]}" if project.commit else ""
     origin += " with uncommitted changes" if project.has_changes else ""
@@ -42,7 +42,7 @@ def report(session: Session, project: Project, build: str | None = None) -> None
         session.warn(warning)
 
 
-def confirm_untracked(session: Session, project: Project) -> None:
+def confirm_untracked(session: CommandSession, project: Project) -> None:
     """Name the files that git does not track, and raise ``CommandFailed`` unless they may go."""
     if not project.untracked:
         return

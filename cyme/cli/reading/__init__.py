@@ -37,7 +37,7 @@ from cyme.cli.reading.workers import (
 from cyme.client.info import InfoT, TypedInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: Kinds whose readers do not look up the name that ``-o name`` prints.
 _WITH_OTHER_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.MUTES, kinds.AUDIT})
@@ -45,19 +45,21 @@ _WITH_OTHER_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.MUTES, kinds
 _SEARCHED_MAX = 1000
 
 
-def rows_of(session: Session, kind: ResourceKind[InfoT], row_filter: RowFilter) -> list[InfoT]:
+def rows_of(
+    session: CommandSession, kind: ResourceKind[InfoT], row_filter: RowFilter
+) -> list[InfoT]:
     """Return the objects that match the filter. Fail if a named object does not exist."""
     rows: list[InfoT] = _READERS[kind](session, row_filter)
     is_filtered_here = kind in {kinds.APPS, kinds.INSTANCES, kinds.BRANCHES}
     return [row for row in rows if row_filter.fits(row)] if is_filtered_here else rows
 
 
-def row_of(session: Session, kind: ResourceKind[InfoT], name: str) -> InfoT:
+def row_of(session: CommandSession, kind: ResourceKind[InfoT], name: str) -> InfoT:
     return rows_of(session, kind, RowFilter(names=[name], limit=1))[0]
 
 
 def rows_to_describe(
-    session: Session, kind: ResourceKind[Any], names: Sequence[str]
+    session: CommandSession, kind: ResourceKind[Any], names: Sequence[str]
 ) -> list[TypedInfo]:
     """Return the objects of names that ``cyme get`` takes, or prints with ``-o name``."""
     rows = []
@@ -74,7 +76,7 @@ def rows_to_describe(
     return rows
 
 
-_READERS: Mapping[ResourceKind[Any], Callable[[Session, RowFilter], list[Any]]] = {
+_READERS: Mapping[ResourceKind[Any], Callable[[CommandSession, RowFilter], list[Any]]] = {
     kinds.AUDIT: lambda session, row_filter: read_audit(session, row_filter)[0],
     kinds.APPS: read_apps,
     kinds.INSTANCES: read_instances,

@@ -18,18 +18,18 @@ from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import AppInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 #: A schedule's run is late if no worker has received it after this many seconds.
 RUN_LATE_AFTER_S = 60.0
 
 
-def read_apps(session: Session, row_filter: RowFilter) -> list[AppInfo]:
+def read_apps(session: CommandSession, row_filter: RowFilter) -> list[AppInfo]:
     return rows_in(session.client.apps, row_filter.names)
 
 
-def read_schedules(session: Session, row_filter: RowFilter) -> list[ScheduleInfo]:
+def read_schedules(session: CommandSession, row_filter: RowFilter) -> list[ScheduleInfo]:
     rows = rows_in_apps(session, kinds.SCHEDULES, row_filter.names)
     return [ScheduleInfo({**row, "trouble": row.trouble or _trouble_of(row)}) for row in rows]
 
@@ -49,7 +49,7 @@ def _trouble_of(schedule: ScheduleInfo) -> str:
     return ""
 
 
-def read_releases(session: Session, row_filter: RowFilter) -> list[ReleaseInfo]:
+def read_releases(session: CommandSession, row_filter: RowFilter) -> list[ReleaseInfo]:
     """Return releases by their numbers; any other name is that of an app."""
     rows: list[ReleaseInfo] = []
     for name in row_filter.names:
@@ -65,7 +65,7 @@ def read_releases(session: Session, row_filter: RowFilter) -> list[ReleaseInfo]:
     return [row for row in rows if row_filter.fits(row)][: row_filter.limit]
 
 
-def read_policies(session: Session, row_filter: RowFilter) -> list[PolicyRow]:
+def read_policies(session: CommandSession, row_filter: RowFilter) -> list[PolicyRow]:
     """Return the scaling policies. That of a group is named ``APP:QUEUES``."""
     app = session.given.app if row_filter.names else session.app
     rows = [

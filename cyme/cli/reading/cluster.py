@@ -14,23 +14,23 @@ from cyme.text.words import listed
 from cyme.values import asdict
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: A branch returns at most this many past events.
 EVENTS_MAX = 1000
 
 
-def vitals(session: Session) -> ClusterVitalsInfo:
+def vitals(session: CommandSession) -> ClusterVitalsInfo:
     """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
     return session.client.vitals()
 
 
-def here(session: Session) -> str:
+def here(session: CommandSession) -> str:
     """Return the id of the connected branch."""
     return session.client.cluster().branch
 
 
-def read_branches(session: Session, row_filter: RowFilter) -> list[BranchInfo]:
+def read_branches(session: CommandSession, row_filter: RowFilter) -> list[BranchInfo]:
     client = session.client
     if row_filter.names:
         return [
@@ -43,7 +43,7 @@ def read_branches(session: Session, row_filter: RowFilter) -> list[BranchInfo]:
     return [BranchInfo({**row, **loads.get(row.id, {})}) for row in rows]
 
 
-def read_events(session: Session, row_filter: RowFilter) -> list[EventInfo]:
+def read_events(session: CommandSession, row_filter: RowFilter) -> list[EventInfo]:
     return session.client.event_infos(
         app=session.given.app,
         limit=row_filter.limit,
@@ -52,7 +52,7 @@ def read_events(session: Session, row_filter: RowFilter) -> list[EventInfo]:
     )
 
 
-def read_tokens(session: Session, row_filter: RowFilter) -> list[TokenRow]:
+def read_tokens(session: CommandSession, row_filter: RowFilter) -> list[TokenRow]:
     access = session.client.cluster_tokens.access()
     if branch := row_filter.branch:
         session.client.tokens(branch).infos()  # it reports a branch that is unknown or away
@@ -67,30 +67,30 @@ def read_tokens(session: Session, row_filter: RowFilter) -> list[TokenRow]:
     return rows_named(rows, lambda it: it.name, row_filter.names, "There is no token named")
 
 
-def alerts_in(session: Session, report: ClusterVitalsInfo) -> list[AlertInfo]:
+def alerts_in(session: CommandSession, report: ClusterVitalsInfo) -> list[AlertInfo]:
     """Return the alerts of the cluster's figures. With ``-a``, leave out those of other apps."""
     app = session.given.app
     return [row for row in report.alerts if not app or row.app in {None, "", app}]
 
 
-def read_alerts(session: Session, row_filter: RowFilter) -> list[AlertInfo]:
+def read_alerts(session: CommandSession, row_filter: RowFilter) -> list[AlertInfo]:
     rows = alerts_in(session, vitals(session))
     return [row for row in rows if not row_filter.names or row.subject in row_filter.names]
 
 
-def read_mutes(session: Session, row_filter: RowFilter) -> list[MuteInfo]:
+def read_mutes(session: CommandSession, row_filter: RowFilter) -> list[MuteInfo]:
     rows = session.client.mutes.all()
     named = [row for row in rows if not row_filter.names or row.cause in row_filter.names]
     app = session.given.app
     return [row for row in named if not row.app or app in {None, row.app}]
 
 
-def read_alert_targets(session: Session, row_filter: RowFilter) -> list[AlertTargetInfo]:
+def read_alert_targets(session: CommandSession, row_filter: RowFilter) -> list[AlertTargetInfo]:
     rows = session.client.alert_targets.all()
     return rows_named(rows, lambda it: it.name, row_filter.names, "There is no alert target named")
 
 
-def read_contexts(_session: Session, row_filter: RowFilter) -> list[ContextRow]:
+def read_contexts(_session: CommandSession, row_filter: RowFilter) -> list[ContextRow]:
     config = read_config()
     rows = [
         ContextRow(

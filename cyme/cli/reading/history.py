@@ -9,13 +9,13 @@ from cyme.cli.reading.row_filter import RowFilter
 from cyme.client.replies.cluster import AuditEntryInfo, MissingPeriodInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 _ENTRIES = 100
 
 
 def read_audit(
-    session: Session, row_filter: RowFilter
+    session: CommandSession, row_filter: RowFilter
 ) -> tuple[list[AuditEntryInfo], list[MissingPeriodInfo]]:
     """Return the entries, and the missing periods."""
     if row_filter.names or session.given.app:
@@ -31,7 +31,7 @@ def read_audit(
     return list(record.entries), list(record.missing_periods)
 
 
-def read_missing_periods(session: Session, row_filter: RowFilter) -> list[MissingPeriodInfo]:
+def read_missing_periods(session: CommandSession, row_filter: RowFilter) -> list[MissingPeriodInfo]:
     """Return the periods that the task history lacks."""
     return session.patient_client.missing_periods(
         app=session.app, since=row_filter.since, until=row_filter.until

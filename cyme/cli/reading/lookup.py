@@ -14,12 +14,12 @@ from cyme.client.info import Info, InfoT
 from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import Limit, Queue, Schedule
     from cyme.client.sections import Section
 
 
-def section_of(session: Session, kind: ResourceKind[Any], app: str) -> Section[Any]:
+def section_of(session: CommandSession, kind: ResourceKind[Any], app: str) -> Section[Any]:
     """Return the client's collection of the apps, or of one kind of objects of an app."""
     model = session.client.apps.of(app)
     sections: Mapping[ResourceKind[Any], Section[Any]] = {
@@ -32,7 +32,9 @@ def section_of(session: Session, kind: ResourceKind[Any], app: str) -> Section[A
     return sections[kind]
 
 
-def rows_in_apps(session: Session, kind: ResourceKind[InfoT], names: Sequence[str]) -> list[InfoT]:
+def rows_in_apps(
+    session: CommandSession, kind: ResourceKind[InfoT], names: Sequence[str]
+) -> list[InfoT]:
     """Return the queues, schedules or limits of the app, or of all apps.
 
     Without an app, the first name must exist in exactly one app.
@@ -56,7 +58,9 @@ def rows_in_apps(session: Session, kind: ResourceKind[InfoT], names: Sequence[st
     return [kind.shape({"app": app, **row}) for row in rows]
 
 
-def _in_all_apps(session: Session, kind: ResourceKind[Any]) -> Sequence[Queue | Schedule | Limit]:
+def _in_all_apps(
+    session: CommandSession, kind: ResourceKind[Any]
+) -> Sequence[Queue | Schedule | Limit]:
     if kind is kinds.QUEUES:
         return session.client.all_queues()
     if kind is kinds.SCHEDULES:

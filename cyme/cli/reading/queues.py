@@ -16,7 +16,7 @@ from cyme.client.replies.apps import LimitInfo
 from cyme.client.replies.health import AlertInfo, ClusterVitalsInfo, QueueVitalsInfo
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 #: Figures of a queue that are older than this many seconds are shown with their age.
@@ -27,7 +27,7 @@ _LIMITS_S = 1.5
 _UNPOLLED = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
 
 
-def read_queues(session: Session, row_filter: RowFilter) -> list[QueueRow]:
+def read_queues(session: CommandSession, row_filter: RowFilter) -> list[QueueRow]:
     rows = rows_in_apps(session, kinds.QUEUES, row_filter.names)
     if not row_filter.with_vitals:
         return rows
@@ -48,7 +48,7 @@ def read_queues(session: Session, row_filter: RowFilter) -> list[QueueRow]:
     return _with_pauses(session, rows)
 
 
-def _with_pauses(session: Session, rows: list[QueueRow]) -> list[QueueRow]:
+def _with_pauses(session: CommandSession, rows: list[QueueRow]) -> list[QueueRow]:
     apps = rows_in(session.client.apps, ()) if rows else []
     paused = {(app.name, name) for app in apps for name in app.paused_queues}
 
@@ -62,7 +62,7 @@ def _with_pauses(session: Session, rows: list[QueueRow]) -> list[QueueRow]:
 
 
 def _queue_vitals(
-    session: Session, app: str, name: str, vitals: ClusterVitalsInfo
+    session: CommandSession, app: str, name: str, vitals: ClusterVitalsInfo
 ) -> QueueVitalsInfo:
     """Return a queue's figures. Request them separately if ``vitals`` has no depth for it."""
     rows = [row for row in vitals.queues if (row.app, row.name) == (app, name)]
@@ -103,7 +103,7 @@ def queues_in(vitals: ClusterVitalsInfo) -> list[QueueRow]:
     return [with_trouble(row) for row in vitals.queues]
 
 
-def read_limits(session: Session, row_filter: RowFilter) -> list[LimitRow]:
+def read_limits(session: CommandSession, row_filter: RowFilter) -> list[LimitRow]:
     rows = rows_in_apps(session, kinds.LIMITS, row_filter.names)
     return [LimitRow({**row, "trouble": _trouble_of(row)}) for row in rows]
 
@@ -116,12 +116,12 @@ def _trouble_of(limit: LimitInfo) -> str:
     return limit.warning
 
 
-def limits_of(session: Session, app: str) -> list[LimitInfo]:
+def limits_of(session: CommandSession, app: str) -> list[LimitInfo]:
     """Return the limits of an app with their figures."""
     return infos(session.client.apps.of(app).limits.all())
 
 
-def limits_at_hand(session: Session) -> list[LimitInfo]:
+def limits_at_hand(session: CommandSession) -> list[LimitInfo]:
     """Return the limits of all apps, without the figures of brokers that do not answer soon."""
     return infos(session.client.all_limits(wait_s=_LIMITS_S))
 

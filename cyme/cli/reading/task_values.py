@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.client.errors import ClientError
 from cyme.client.replies.tasks import ChosenTaskInfo, TaskDetailsInfo
 
@@ -13,7 +13,9 @@ from cyme.client.replies.tasks import ChosenTaskInfo, TaskDetailsInfo
 NOTES = ("arguments_note", "result_note", "wait_note")
 
 
-def explained(session: Session, task: TaskDetailsInfo, shown: Mapping[str, Any]) -> dict[str, Any]:
+def explained(
+    session: CommandSession, task: TaskDetailsInfo, shown: Mapping[str, Any]
+) -> dict[str, Any]:
     """Add the reason for each unknown value, and the whole arguments of a failed task."""
     fields = dict(shown)
     if task.arguments_note:
@@ -28,7 +30,7 @@ def explained(session: Session, task: TaskDetailsInfo, shown: Mapping[str, Any])
     return fields
 
 
-def _kept(session: Session, task: TaskDetailsInfo) -> dict[str, str]:
+def _kept(session: CommandSession, task: TaskDetailsInfo) -> dict[str, str]:
     try:
         whole = session.client.task_arguments(task.uuid)
     except ClientError:
@@ -38,7 +40,7 @@ def _kept(session: Session, task: TaskDetailsInfo) -> dict[str, str]:
     return {"args": whole.args, "kwargs": whole.kwargs}
 
 
-def list_taken(session: Session, tasks: Sequence[ChosenTaskInfo], count: int) -> None:
+def list_taken(session: CommandSession, tasks: Sequence[ChosenTaskInfo], count: int) -> None:
     """List the tasks of an action. They are no result, which scripts read from the output."""
     for task in tasks:
         arguments = (each for each in (task.args, task.kwargs) if each not in {None, "()", "{}"})

@@ -20,7 +20,7 @@ from cyme.client.replies.tasks import (
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
 #: The workflows of a list and of one page, and the seconds that the search for a page may take.
@@ -35,18 +35,20 @@ _OTHER_HARM_MAX = 2_000
 _SEARCHED = ("queue", "name", "since", "until")
 
 
-def read_tasks(session: Session, row_filter: RowFilter) -> list[SeenTaskInfo]:
+def read_tasks(session: CommandSession, row_filter: RowFilter) -> list[SeenTaskInfo]:
     if row_filter.names:
         return [session.client.task(name) for name in row_filter.names]
     return session.client.all_tasks(**_filters(session, row_filter))
 
 
-def read_sorted_tasks(session: Session, row_filter: RowFilter, sort: str) -> list[SeenTaskInfo]:
+def read_sorted_tasks(
+    session: CommandSession, row_filter: RowFilter, sort: str
+) -> list[SeenTaskInfo]:
     """Return the first tasks of the whole history in an order."""
     return session.patient_client.sorted_tasks(sort, **_filters(session, row_filter))
 
 
-def _filters(session: Session, row_filter: RowFilter) -> TaskFilters:
+def _filters(session: CommandSession, row_filter: RowFilter) -> TaskFilters:
     return TaskFilters(
         app=session.app,
         queue=row_filter.queue,
@@ -62,7 +64,7 @@ def _filters(session: Session, row_filter: RowFilter) -> TaskFilters:
     )
 
 
-def lacking_tasks(session: Session, row_filter: RowFilter, listed: int) -> str:
+def lacking_tasks(session: CommandSession, row_filter: RowFilter, listed: int) -> str:
     """Return in words how many matching tasks a list lacks."""
     if row_filter.failure is None:  # a count cannot filter by that
         total = session.patient_client.count_tasks(
@@ -73,14 +75,14 @@ def lacking_tasks(session: Session, row_filter: RowFilter, listed: int) -> str:
     return "an unknown number of tasks"
 
 
-def read_periodic_tasks(session: Session, row_filter: RowFilter) -> list[PeriodicTaskInfo]:
+def read_periodic_tasks(session: CommandSession, row_filter: RowFilter) -> list[PeriodicTaskInfo]:
     rows = [
         each for each in session.patient_client.periodic_tasks() if session.app in {None, each.app}
     ]
     return rows_named(rows, lambda it: it.name, row_filter.names, "There is no periodic task")
 
 
-def read_failures(session: Session, row_filter: RowFilter) -> list[FailureGroupInfo]:
+def read_failures(session: CommandSession, row_filter: RowFilter) -> list[FailureGroupInfo]:
     failures = _failures(session, row_filter)
     if not failures.is_complete:
         session.warn_of_lack(
@@ -94,7 +96,9 @@ def read_failures(session: Session, row_filter: RowFilter) -> list[FailureGroupI
     return rows_named(rows, lambda it: it.id, row_filter.names, "No failed task belongs to")
 
 
-def read_other_harm(session: Session, row_filter: RowFilter, state: str) -> list[FailureGroupInfo]:
+def read_other_harm(
+    session: CommandSession, row_filter: RowFilter, state: str
+) -> list[FailureGroupInfo]:
     """Return the groups of one state of ``OTHER_HARM``; none from a branch that lacks the state."""
     try:
         failures = _failures(session, row_filter._replace(state=state, limit=_OTHER_HARM_MAX))
@@ -105,17 +109,17 @@ def read_other_harm(session: Session, row_filter: RowFilter, state: str) -> list
     return list(failures.groups)
 
 
-def _failures(session: Session, row_filter: RowFilter) -> FailuresInfo:
+def _failures(session: CommandSession, row_filter: RowFilter) -> FailuresInfo:
     return session.client.failures(**_filters(session, row_filter))
 
 
-def note_unsearched_arguments(session: Session) -> None:
+def note_unsearched_arguments(session: CommandSession) -> None:
     """Warn if a search for tasks cannot find some arguments."""
     if note := session.patient_client.argument_search(app=session.app).note:
         session.warn(note)
 
 
-def note_reach_of_search(session: Session, row_filter: RowFilter) -> None:
+def note_reach_of_search(session: CommandSession, row_filter: RowFilter) -> None:
     """Warn of all that a list of tasks has not searched."""
     filters = {name: getattr(row_filter, name) for name in _SEARCHED}
     search = session.patient_client.argument_search(app=session.app, **filters)
@@ -126,7 +130,7 @@ def note_reach_of_search(session: Session, row_filter: RowFilter) -> None:
         session.warn(f"{search.waiting_note} This lists those that match: {line}")
 
 
-def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
+def note_unknown_queues(session: CommandSession, row_filter: RowFilter) -> None:
     """Warn if a filter by queue leaves out tasks whose queue is not known."""
     total = session.patient_client.count_tasks(
         app=session.app,
@@ -139,7 +143,7 @@ def note_unknown_queues(session: Session, row_filter: RowFilter) -> None:
         session.warn(total.note)
 
 
-def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
+def read_workflows(session: CommandSession, row_filter: RowFilter) -> list[ListedWorkflowInfo]:
     if row_filter.names:
         return [_workflow(session, name) for name in row_filter.names]
     limit = row_filter.limit or _WORKFLOWS
@@ -175,7 +179,7 @@ def read_workflows(session: Session, row_filter: RowFilter) -> list[ListedWorkfl
     return list(rows.values())[:limit]
 
 
-def _workflow(session: Session, uuid: str) -> ListedWorkflowInfo:
+def _workflow(session: CommandSession, uuid: str) -> ListedWorkflowInfo:
     """Return the workflow of any of its tasks or groups, with the fields of a list."""
     workflow = session.patient_client.workflow(uuid)
     steps = workflow.rows

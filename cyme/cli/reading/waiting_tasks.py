@@ -12,7 +12,7 @@ from cyme.client.task_methods import TASKS_IN_A_PAGE_MAX
 from cyme.text.words import counted
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 WAITING_TASKS: kinds.ResourceKind[WaitingMatchInfo] = kinds.ResourceKind(
     WaitingMatchInfo, "waiting tasks", "waiting task", (), "uuid",
@@ -28,7 +28,7 @@ WAITING_TASKS: kinds.ResourceKind[WaitingMatchInfo] = kinds.ResourceKind(
 
 
 def read_waiting_tasks(
-    session: Session, row_filter: RowFilter, *, is_export: bool, redeliver: bool
+    session: CommandSession, row_filter: RowFilter, *, is_export: bool, redeliver: bool
 ) -> list[WaitingMatchInfo]:
     limit = TASKS_IN_A_PAGE_MAX if is_export else row_filter.limit
     found = session.client.waiting_tasks(

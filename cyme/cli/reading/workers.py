@@ -25,27 +25,27 @@ from cyme.client.replies.workers import (
 from cyme.models.names import group_name
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import Instances
 
 
-def instance(session: Session, name: str) -> InstanceInfo:
+def instance(session: CommandSession, name: str) -> InstanceInfo:
     """Return an instance. With ``-a``, look only in that app."""
     instances = instances_of(session, session.given.app)
     return row_named(name, instances.get, instances.all_names)
 
 
-def instances_of(session: Session, app: str | None) -> Instances:
+def instances_of(session: CommandSession, app: str | None) -> Instances:
     """Return the client's collection of the instances of an app, or of all apps."""
     return session.client.apps.of(app).instances if app else session.client.instances
 
 
-def instances_app(session: Session, row_filter: RowFilter) -> str | None:
+def instances_app(session: CommandSession, row_filter: RowFilter) -> str | None:
     """Return the app whose instances are selected, or None for all apps."""
     return session.given.app if row_filter.names else session.app
 
 
-def read_instances(session: Session, row_filter: RowFilter) -> list[InstanceInfo]:
+def read_instances(session: CommandSession, row_filter: RowFilter) -> list[InstanceInfo]:
     app = instances_app(session, row_filter)
     rows = rows_in(instances_of(session, app), row_filter.names)
     if row_filter.queue is None:
@@ -54,7 +54,7 @@ def read_instances(session: Session, row_filter: RowFilter) -> list[InstanceInfo
 
 
 def _with_queues(
-    session: Session, instances: Sequence[InstanceInfo]
+    session: CommandSession, instances: Sequence[InstanceInfo]
 ) -> list[tuple[InstanceInfo, Sequence[str]]]:
     """Pair each instance with its queues, or with those of its application if it names none."""
     consumed: Mapping[str, Sequence[str]] = {}
@@ -63,7 +63,7 @@ def _with_queues(
     return [(row, row.queues or consumed.get(row.name, ())) for row in instances]
 
 
-def read_consumers(session: Session, row_filter: RowFilter) -> list[ConsumerRow]:
+def read_consumers(session: CommandSession, row_filter: RowFilter) -> list[ConsumerRow]:
     on_any_queue = read_instances(session, row_filter._replace(queue=None))
     instances = [row for row in on_any_queue if row_filter.fits(row)]
     return [
@@ -75,7 +75,7 @@ def read_consumers(session: Session, row_filter: RowFilter) -> list[ConsumerRow]
     ]  # fmt: skip
 
 
-def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
+def read_workers(session: CommandSession, row_filter: RowFilter) -> list[WorkerRow]:
     """Return the instances with their workers, and then the workers without an instance."""
     workers = _running_workers(session)
     rows = _instance_rows(session, {each.instance: each for each in workers if each.instance})
@@ -89,7 +89,7 @@ def read_workers(session: Session, row_filter: RowFilter) -> list[WorkerRow]:
     return [row for row in rows if row_filter.fits(row) and row_filter.queue in {None, *row.queues}]
 
 
-def _running_workers(session: Session) -> list[RunningWorkerInfo]:
+def _running_workers(session: CommandSession) -> list[RunningWorkerInfo]:
     return [each for each in session.client.workers() if each.state != "gone" or each.unfinished]
 
 
@@ -100,7 +100,9 @@ def _worker_row(worker: RunningWorkerInfo) -> WorkerRow:
     return WorkerRow({**worker, "name": worker.node, "app": app, "state": state, "reason": reason})
 
 
-def _instance_rows(session: Session, workers: Mapping[str, RunningWorkerInfo]) -> list[WorkerRow]:
+def _instance_rows(
+    session: CommandSession, workers: Mapping[str, RunningWorkerInfo]
+) -> list[WorkerRow]:
     """Return a row for each instance, also if it has no worker. Its own state says more."""
     instances = _with_queues(session, read_instances(session, RowFilter()))
     usage: Mapping[str, InstanceVitalsInfo] = {}
@@ -118,17 +120,19 @@ def _instance_rows(session: Session, workers: Mapping[str, RunningWorkerInfo]) -
     return rows
 
 
-def read_groups(session: Session, row_filter: RowFilter) -> list[WorkerGroupInfo]:
+def read_groups(session: CommandSession, row_filter: RowFilter) -> list[WorkerGroupInfo]:
     rows = session.client.groups(app=session.app)
     return rows_named(rows, lambda it: it.name, row_filter.names, "There is no group")
 
 
-def read_earlier_workers(session: Session, row_filter: RowFilter) -> list[EarlierWorkerInfo]:
+def read_earlier_workers(session: CommandSession, row_filter: RowFilter) -> list[EarlierWorkerInfo]:
     rows = session.client.earlier_workers(app=session.given.app)
     return [row for row in rows if not row_filter.names or row.instance in row_filter.names]
 
 
-def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[UnmanagedWorkerInfo]:
+def read_unmanaged_workers(
+    session: CommandSession, row_filter: RowFilter
+) -> list[UnmanagedWorkerInfo]:
     rows = session.client.unmanaged_workers()
     if row_filter.names:
         return rows_named(
@@ -138,7 +142,7 @@ def read_unmanaged_workers(session: Session, row_filter: RowFilter) -> list[Unma
     return [row for row in rows if app is None or unmanaged.is_of(app, row)]
 
 
-def read_adoptions(session: Session, row_filter: RowFilter) -> list[AdoptionInfo]:
+def read_adoptions(session: CommandSession, row_filter: RowFilter) -> list[AdoptionInfo]:
     rows = session.client.adoptions.all()
     named = [row for row in rows if not row_filter.names or row.node in row_filter.names]
     app = session.app

@@ -20,13 +20,13 @@ from cyme.models.names import direct_queue, is_stand_in
 from cyme.text.masking import masked_text, secrets_of
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: A line without these options resets them. One without a concurrency fits any.
 _RESET = ("pool", "arguments")
 
 
-def report(session: Session, app: str, draft: Draft) -> None:
+def report(session: CommandSession, app: str, draft: Draft) -> None:
     """Print the commands that make the instances equal to the lines, if they differ."""
     model = session.client.apps.of(app)
     application = model.application()

@@ -12,10 +12,10 @@ from cyme.client.errors import ClientError
 from cyme.text.words import listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def report(session: Session, plan: Plan) -> None:
+def report(session: CommandSession, plan: Plan) -> None:
     """Warn of each fault. The workers run, so none changes the exit code."""
     app = plan.app
     if plan.is_broker_moved:

@@ -14,13 +14,13 @@ from cyme.client.replies.apps import TakenOverInfo
 from cyme.text.words import counted, listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 #: Celery adds this entry by itself.
 CLEANUP = "celery.backend_cleanup"
 
 
-def offer(session: Session, app: str) -> bool:
+def offer(session: CommandSession, app: str) -> bool:
     """Return whether the user wants Cyme to send the periodic tasks."""
     try:
         entries = session.client.apps.of(app).schedules.take_over(dry_run=True)
@@ -38,7 +38,7 @@ def offer(session: Session, app: str) -> bool:
     return False
 
 
-def take_over(session: Session, app: str) -> int:
+def take_over(session: CommandSession, app: str) -> int:
     entries = session.client.apps.of(app).schedules.take_over()
     session.info(f"Cyme sends {counted(len(_sent(entries)), 'periodic task')}.")
     _warn_of_unsent(session, entries)
@@ -46,7 +46,7 @@ def take_over(session: Session, app: str) -> int:
     return Exit.OK if is_whole else Exit.PARTLY
 
 
-def _warn_of_unsent(session: Session, entries: Sequence[TakenOverInfo]) -> None:
+def _warn_of_unsent(session: CommandSession, entries: Sequence[TakenOverInfo]) -> None:
     for each in entries:
         if each.done == "refused":
             session.warn(f"{each.entry} is not sent: {each.why}")

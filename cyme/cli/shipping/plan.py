@@ -22,7 +22,7 @@ from cyme.text.masking import masked_text, secrets_of
 from cyme.text.words import first_few
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 NAMES_SHOWN_MAX = 8
 
@@ -49,7 +49,7 @@ class Plan:
     taken: Difference | None = None
     lacking: Difference | None = None
 
-    def show(self, session: Session) -> None:
+    def show(self, session: CommandSession) -> None:
         rows = {
             "mind": self._doubts(),
             "application": self._application(),

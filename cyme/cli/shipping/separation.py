@@ -17,10 +17,10 @@ from cyme.text.urls import MASK, masked_in, parts_of, restored, urls_in
 from cyme.text.words import listed
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 
-def check_apart(session: Session, plan: Plan) -> None:
+def check_apart(session: CommandSession, plan: Plan) -> None:
     """Raise ``CommandFailed`` if the new workers would consume from a queue of another app."""
     if not (shared := plan.loaded.shared) or not plan.draft.workers:
         return
@@ -75,7 +75,7 @@ def masked_word(word: str) -> str:
     return f"{name}={MASK}" if has_value and is_secret_name(name) else masked_in(word)
 
 
-def with_known_password(session: Session, url: str) -> str:
+def with_known_password(session: CommandSession, url: str) -> str:
     """Replace a mask with the password that an app has for the same server and user.
 
     So the command that keeps two apps apart runs as printed, and has no secret.

@@ -45,7 +45,7 @@ from cyme.text.words import does
 from cyme.values import replace
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
     from cyme.client import App
 
 #: After these, the cluster may still complete the deploy.
@@ -69,7 +69,7 @@ class _FailedPackages:
 
 @dataclass
 class Shipping:
-    session: Session
+    session: CommandSession
     app: str
     options: DeployOptions
 

@@ -19,13 +19,13 @@ from cyme.models.names import is_stand_in
 from cyme.models.workers import FAILURES_FATAL
 
 if TYPE_CHECKING:
-    from cyme.cli.session import Session
+    from cyme.cli.session import CommandSession
 
 LOG_LINES = 15
 _LOG_LINES_READ = 2_000
 
 
-def lacks_worker(session: Session, app: str) -> bool:
+def lacks_worker(session: CommandSession, app: str) -> bool:
     client = session.client
     instances = infos(client.apps.of(app).instances.all())
     if not all(is_stand_in(each.name, tuple(each.queues)) for each in instances):
@@ -35,7 +35,7 @@ def lacks_worker(session: Session, app: str) -> bool:
 
 @dataclass
 class FirstWorkers:
-    session: Session
+    session: CommandSession
     app: str
     created: list[str] = field(default_factory=list)
 

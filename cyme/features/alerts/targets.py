@@ -24,7 +24,7 @@ from cyme.features.alerts.rules.targets import (
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
-from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.monitoring.deliveries.outbox import DeliveryQueue
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 
@@ -42,7 +42,7 @@ _TICK_S: Final = 0.001
 class _Route(Struct, frozen=True):
     target: AlertTarget
     sender: HttpSender
-    outbox: Outbox
+    outbox: DeliveryQueue
 
     @property
     def format(self) -> str:
@@ -259,7 +259,7 @@ class AlertTargets(PeriodicTask):
                 routes[name] = old
                 continue
             sender = self._sender_of(target.url)
-            routes[name] = route = _Route(target, sender, Outbox(sender))
+            routes[name] = route = _Route(target, sender, DeliveryQueue(sender))
             route.outbox.start()
         self._routes = routes
         for name, old in before.items():

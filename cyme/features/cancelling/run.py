@@ -48,9 +48,9 @@ from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.running_workers import Presence
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.text.words import counted, listed
 from cyme.values import replace
@@ -219,29 +219,29 @@ class CancelRun(UseCases):
         task_filter = self._request.wanted
         if self._request.uuid is None:
             states = tuple(each for each in task_filter.states or UNDER_WAY if each in UNDER_WAY)
-            sightings = list(
+            snapshots = list(
                 self._task_reports.matching(replace(timeless(task_filter), states=states))
             )
         else:
-            found = self._task_reports.sightings([self._request.uuid]).values()
-            sightings = [each for each in found if is_of_apps(each, task_filter.apps)]
-        sightings += self._failed_and_returning()
+            found = self._task_reports.snapshots([self._request.uuid]).values()
+            snapshots = [each for each in found if is_of_apps(each, task_filter.apps)]
+        snapshots += self._failed_and_returning()
 
-        def heard_of(uuid: str) -> TaskSighting | None:
+        def heard_of(uuid: str) -> TaskSnapshot | None:
             seen = self._telemetry.known.seen(uuid)
-            return None if seen is None else self._telemetry.sighting(seen)
+            return None if seen is None else self._telemetry.snapshot(seen)
 
         return CancelSearch(
             self._request,
             self._plan,
-            by_events={each.uuid: each for each in sightings if each.state in UNDER_WAY},
+            by_events={each.uuid: each for each in snapshots if each.state in UNDER_WAY},
             cancelled=self._cancelled,
             heard_of=heard_of,
             locate=self._telemetry.locate,
             values=self._telemetry.values,
         )
 
-    def _failed_and_returning(self) -> list[TaskSighting]:
+    def _failed_and_returning(self) -> list[TaskSnapshot]:
         """Return the matching tasks that have failed, and wait for the broker to repeat them."""
         uuid = self._request.uuid
         task_filter = self._request.wanted
@@ -258,7 +258,7 @@ class CancelRun(UseCases):
             failed = replace(timeless(task_filter), states=(TaskState.FAILURE,))
             tasks = list(self._task_reports.matching(failed))
         else:
-            tasks = list(self._task_reports.sightings([uuid]).values())
+            tasks = list(self._task_reports.snapshots([uuid]).values())
         return [
             replace(each, state=TaskState.RETRY)
             for each in tasks
@@ -334,7 +334,7 @@ class CancelRun(UseCases):
         self._waiting.discount(unread_in)
         return matches, doubtful
 
-    def _only_in_events(self, search: CancelSearch) -> list[TaskSighting]:
+    def _only_in_events(self, search: CancelSearch) -> list[TaskSnapshot]:
         """Return the open tasks of this broker that no queue and no worker has shown."""
         unseen = [each for each in search.unseen() if self._is_on_broker(each)]
         started = (each for each in unseen if each.state == TaskState.STARTED)
@@ -342,10 +342,10 @@ class CancelRun(UseCases):
             return unseen
         # Its worker did not list it. It has just ended, or an earlier worker of that name runs it.
         gevent.sleep(EVENT_S)
-        latest = self._task_reports.sightings([each.uuid for each in unseen])
+        latest = self._task_reports.snapshots([each.uuid for each in unseen])
         return [each for each in latest.values() if each.state in UNDER_WAY]
 
-    def _match_by_events(self, search: CancelSearch, seen: TaskSighting) -> Match | None:
+    def _match_by_events(self, search: CancelSearch, seen: TaskSnapshot) -> Match | None:
         """Return a match if a task may be where its events show it; None if it seems gone."""
         task = OpenTask(seen.uuid, seen.name, seen.queue or "", runs=False)
         if seen.state == TaskState.STARTED:
@@ -357,10 +357,10 @@ class CancelRun(UseCases):
             return None if has_answered else Match(task, seen.worker)
         return None if self._waiting.has_read_all else Match(task, "")
 
-    def _is_reserved(self, seen: TaskSighting) -> bool:
+    def _is_reserved(self, seen: TaskSnapshot) -> bool:
         return seen.state == TaskState.RECEIVED and seen.worker in self._nodes
 
-    def _is_on_broker(self, task: TaskSighting) -> bool:
+    def _is_on_broker(self, task: TaskSnapshot) -> bool:
         if task.worker in self._nodes or task.worker in self._plan.instances:
             return True
         if task.app in self._plan.tasks:

@@ -27,10 +27,10 @@ from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.features.workers.broker_plans import BrokerPlan
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, WorkerLocation, matcher
 from cyme.monitoring.tasks.showing import ShownValues
 from cyme.monitoring.values.matching import has_gap
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.worker_protocol.cancelled_ids import is_reusable
 
@@ -106,9 +106,9 @@ class CancelSearch:
         request: CancelRequest,
         plan: BrokerPlan,
         *,
-        by_events: Mapping[str, TaskSighting],
+        by_events: Mapping[str, TaskSnapshot],
         cancelled: CancelledTasks,
-        heard_of: Callable[[str], TaskSighting | None],
+        heard_of: Callable[[str], TaskSnapshot | None],
         locate: Callable[[str], WorkerLocation],
         values: ShownValues,
     ) -> None:
@@ -175,7 +175,7 @@ class CancelSearch:
             self.ambiguous.discard(task.uuid)
             self._add(task, node, TaskState.STARTED if task.runs else TaskState.RECEIVED)
 
-    def unseen(self) -> list[TaskSighting]:
+    def unseen(self) -> list[TaskSnapshot]:
         """Return the tasks that match by their events and were in no queue and at no worker."""
         return [
             each
@@ -190,7 +190,7 @@ class CancelSearch:
         if heard is not None and (heard.args or heard.kwargs):
             return taken(replace(heard, name=task.name))
         args, kwargs = self.values.shown_arguments(self._apps_of(task, match.node), task.unmasked)
-        return taken(TaskSighting(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
+        return taken(TaskSnapshot(uuid=task.uuid, name=task.name, args=args, kwargs=kwargs))
 
     def scope_of(self, uuid: str) -> Collection[str]:
         """Return the apps that the cancel of an id is meant for; none if they are not known."""
@@ -253,20 +253,20 @@ class CancelSearch:
         if not (self.needed.has_name(task.name, task.shadow) or task.uuid in self.by_events):
             return False
         group = self.request.wanted.group
-        sighting = self._sighting(task, node, state)
-        if group is not None and group not in (sighting.group, *task.groups):
+        snapshot = self._snapshot(task, node, state)
+        if group is not None and group not in (snapshot.group, *task.groups):
             return False
-        if not self._fits(sighting):
-            self._note_no_match(sighting)
+        if not self._fits(snapshot):
+            self._note_no_match(snapshot)
             return False
-        return self._passes_time_range(sighting)
+        return self._passes_time_range(snapshot)
 
     def _is_of_other_app(self, task: OpenTask, node: str) -> bool:
         wanted = self.request.wanted.apps
         apps = self._apps_of(task, node)
         return bool(wanted and apps) and apps.isdisjoint(wanted or ())
 
-    def _note_no_match(self, task: TaskSighting) -> None:
+    def _note_no_match(self, task: TaskSnapshot) -> None:
         """Count a task that may have the text in a part of its arguments that was not read."""
         wanted = self.request.wanted
         if not wanted.in_arguments or task.uuid in self._searched:
@@ -285,18 +285,18 @@ class CancelSearch:
             return False
         return True
 
-    def _passes_time_range(self, sighting: TaskSighting) -> bool:
+    def _passes_time_range(self, snapshot: TaskSnapshot) -> bool:
         if not self._is_timed:
             return True
-        if not sighting.at:
-            self.undated.add(sighting.uuid)
+        if not snapshot.at:
+            self.undated.add(snapshot.uuid)
             return False
-        return self._is_in_time(sighting)
+        return self._is_in_time(snapshot)
 
-    def _sighting(self, task: OpenTask, node: str, state: str) -> TaskSighting:
+    def _snapshot(self, task: OpenTask, node: str, state: str) -> TaskSnapshot:
         heard = self.by_events.get(task.uuid) or self.heard_of(task.uuid)
         # Events add the URL, the release, a retry's exception, and the group on an old worker.
-        base = heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0)
+        base = heard or TaskSnapshot(uuid=task.uuid, at=task.sent_at or 0.0)
         queue = task.queue or base.queue or None
         if self.request.wanted.in_arguments and not _is_whole(base.args, base.kwargs):
             args, kwargs = self.values.shown_arguments(self._apps_of(task, node), task.unmasked)
@@ -341,6 +341,6 @@ def timeless(task_filter: TaskFilter) -> TaskFilter:
     return replace(task_filter, since=None, until=None, cursor=None)
 
 
-def is_of_apps(task: TaskSighting, apps: Collection[str] | None) -> bool:
+def is_of_apps(task: TaskSnapshot, apps: Collection[str] | None) -> bool:
     """Return whether the events allow that a task belongs to one of some apps."""
     return apps is None or not task.app or task.app in apps

@@ -33,8 +33,8 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.latest import Latest
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
 from cyme.values import replace
@@ -113,7 +113,7 @@ class TaskCancelling(UseCases):
         """
         require(caller, Role.OPERATOR, "cancel tasks")
         _check_id("uuid", uuid)
-        seen = self._task_reports.sighting(uuid)
+        seen = self._task_reports.snapshot(uuid)
         if caller.app is not None and (seen is None or seen.app != caller.app):
             return self._cancel_within(caller.app, uuid, terminate, caller, timeout_s)
         app = caller.app or app
@@ -182,7 +182,7 @@ class TaskCancelling(UseCases):
         )
         return replace(self._cancel(request, caller, timeout_s), selection=selection)
 
-    def _will_run_again(self, task: TaskSighting) -> bool:
+    def _will_run_again(self, task: TaskSnapshot) -> bool:
         """Return whether a task has failed, and its broker will deliver it again."""
         return task.state == TaskState.FAILURE and any(
             task.uuid in self._surveys.rejected(each, timeout_s=COMMAND_TIMEOUT_S)
@@ -221,7 +221,7 @@ class TaskCancelling(UseCases):
 
     def _end_of(self, uuid: str, request: CancelRequest) -> str | None:
         """Return the state of a task that has ended while its cancel was under way."""
-        seen = self._task_reports.sighting(uuid)
+        seen = self._task_reports.snapshot(uuid)
         if seen is None or not is_of_apps(seen, request.wanted.apps):
             return None
         return seen.state if seen.state in _ENDS and not self._will_run_again(seen) else None

@@ -9,7 +9,7 @@ Every problem is a ``Finding``, and an alert is a finding that lasts. The module
                                                      └─▶ lasting findings ──▶ the asked branch
 
 * ``observations`` makes a branch's own findings. A feature below ``diagnosis`` only describes its
-  fault in a clause, and ``branch.duties`` gives that its cause.
+  fault in a clause, and ``branch.loops`` gives that its cause.
 * ``catalogue`` has the released names of each cause, which are the kinds of its alerts.
 * ``cluster`` lists the rules with which the asked branch adds branches and instances to the
   brokers' findings.

@@ -20,9 +20,9 @@ from cyme.features.performance.use_cases import PerformanceReports
 from cyme.features.schedules.rules.timetable import is_run_id
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.cooperation import cooperatively
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.listing.merging import PAGE_MAX
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: The names of so many hours are looked at, and at most so many of them, the rarest first.
@@ -39,7 +39,7 @@ NAMES_AT_A_TIME: Final = 50
 LATE_PERIODS: Final = 2
 
 _Name = tuple[str, str]  # of an app, and of its task
-_Tasks = list[TaskSighting]
+_Tasks = list[TaskSnapshot]
 
 
 class PeriodicTask(Struct, frozen=True, kw_only=True):
@@ -54,7 +54,7 @@ class PeriodicTask(Struct, frozen=True, kw_only=True):
     every_s: float
     is_declared: bool
     is_late: bool
-    last: TaskSighting | None
+    last: TaskSnapshot | None
 
 
 class PeriodicTasks(UseCases):
@@ -132,7 +132,7 @@ class PeriodicTasks(UseCases):
         return periods_s
 
 
-def period_of(tasks: Sequence[TaskSighting]) -> float | None:
+def period_of(tasks: Sequence[TaskSnapshot]) -> float | None:
     """Return the latest even interval of some tasks, if a timer other than Cyme's sends them.
 
     Args:
@@ -145,7 +145,7 @@ def period_of(tasks: Sequence[TaskSighting]) -> float | None:
     return period_s and round(period_s, 1)
 
 
-def _even_period_s(tasks: Sequence[TaskSighting]) -> float | None:
+def _even_period_s(tasks: Sequence[TaskSnapshot]) -> float | None:
     if any(each.parent or each.due_at or is_run_id(each.uuid) for each in tasks):
         return None
     moments = (each.sent_at or each.received_at for each in tasks)

@@ -46,7 +46,7 @@ from cyme.features.workers.use_cases import Workers
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Schedule
 from cyme.models.tasks import TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.peers.late_branches import late_branches
 from cyme.peers.remote import remote
 from cyme.text.words import duration, listed
@@ -236,7 +236,7 @@ class Diagnoses(UseCases):
         return of_queue
 
     def _of_task(
-        self, uuid: str, seen: TaskSighting | None, queues: frozenset[str] | None, deadline: float
+        self, uuid: str, seen: TaskSnapshot | None, queues: frozenset[str] | None, deadline: float
     ) -> Diagnosis:
         app = None if seen is None else seen.app
         if seen is not None:
@@ -259,7 +259,7 @@ class Diagnoses(UseCases):
         diagnosis = without_other_tasks(diagnosis, uuid, seen.name if seen else "")
         return replace(diagnosis, state=unlocated(seen, self._clock.wall()))
 
-    def _on_earlier_worker(self, task: TaskSighting) -> str:
+    def _on_earlier_worker(self, task: TaskSnapshot) -> str:
         """Return a sentence if a task runs on a worker that a restart has replaced; else empty."""
         if task.state != TaskState.STARTED or task.instance is None:
             return ""

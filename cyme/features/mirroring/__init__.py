@@ -9,7 +9,7 @@ broker has, merges that with its own rules, and updates each side that lacks som
 that starts with an empty disk gets its rules back. ``cyme.worker_protocol.stored_rules`` explains
 why that needs no lock at the broker.
 
-``duty`` decides when to merge which documents, ``merging`` merges one, and ``entries`` converts.
+``loop`` decides when to merge which documents, ``merging`` merges one, and ``entries`` converts.
 
 Terms
 -----

@@ -12,9 +12,9 @@ from cyme.features.releases.rules.hangs import HUNG_S, TaskRun
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.clock import Clock
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: One search returns at most this many tasks, the latest, within this many seconds.
@@ -28,7 +28,7 @@ CONFIRM_TIMEOUT_S = 6.0
 _SILENT_ENDS: Final = frozenset({WhyUnknown.SILENT, WhyUnknown.IGNORED, WhyUnknown.FOLLOWED})
 
 
-def running_tasks(reports: TaskReports, wanted: TaskFilter, now: float) -> list[TaskSighting]:
+def running_tasks(reports: TaskReports, wanted: TaskFilter, now: float) -> list[TaskSnapshot]:
     if wanted.instances == () or wanted.workers == ():
         return []
     latest = replace(wanted, states=(TaskState.STARTED,), limit=RUNNING_MAX)
@@ -46,7 +46,7 @@ def ended_silently(reports: TaskReports, wanted: TaskFilter) -> set[str]:
     return {each.name for each in tasks if each.exception in _SILENT_ENDS}
 
 
-def run_of(task: TaskSighting, worker: str, now: float, *, since: float = -inf) -> TaskRun:
+def run_of(task: TaskSnapshot, worker: str, now: float, *, since: float = -inf) -> TaskRun:
     """Return a task's run. It may have waited for its broker until ``since``."""
     runtime_s = max(0.0, now - max(task.at, since))
     return TaskRun(name=task.name, instance=worker, has_ended=False, runtime_s=runtime_s)

@@ -23,8 +23,8 @@ from cyme.models.open_tasks import OpenTask
 from cyme.models.records import App, Broker
 from cyme.models.releases.outlines import Call, HeldCall
 from cyme.models.running_workers import RunningWorker
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter, only_scheduled
-from cyme.monitoring.vitals import TaskSighting
 
 #: Timeouts for reading the queues, for the workers' answers, and for a search, in seconds.
 BROWSE_S: Final = 2.0
@@ -138,7 +138,7 @@ class WaitingMessages(UseCases):
 
     def _reported(
         self, app: App, tasks: Collection[str], due_after: float
-    ) -> Sequence[TaskSighting]:
+    ) -> Sequence[TaskSnapshot]:
         wanted = TaskFilter(apps=(app.name,), names=tuple(sorted(tasks)), limit=LIMIT_MAX)
         wanted = only_scheduled(wanted, due_after)
         return self._task_reports.recent(wanted, timeout_s=SEARCH_TIMEOUT_S)

@@ -15,8 +15,8 @@ from cyme.features.retrying.rules import PLAIN, RerunOptions, TaskRetry
 from cyme.features.retrying.use_cases import RATE_DEFAULT, TaskRetries
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.access import Caller, Role, require
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.corrections import Correction
 from cyme.values import replace
 
@@ -64,7 +64,7 @@ class RetriesById(UseCases):
                 raise
         if continued is not None and rules.is_accepted([continued]):
             return [continued]
-        seen = self._task_reports.sighting(uuid)
+        seen = self._task_reports.snapshot(uuid)
         if correction is None:  # that gives a cancelled task a new id
             self._check_not_cancelled(uuid, seen)
         members = TaskFilter(group=uuid, limit=SELECTED_MAX)
@@ -90,7 +90,7 @@ class RetriesById(UseCases):
             return retries
         raise rules.refusal(uuid, seen, retries, partial(self._facts.why_not_kept, task_filter))
 
-    def _check_not_cancelled(self, uuid: str, seen: TaskSighting | None) -> None:
+    def _check_not_cancelled(self, uuid: str, seen: TaskSnapshot | None) -> None:
         if uuid in self._cancelled:
             raise Conflict(
                 f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."

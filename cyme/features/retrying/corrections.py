@@ -21,7 +21,7 @@ from cyme.features.retrying.rules import Call, Rerun, RerunOptions
 from cyme.features.sending.access import check_may_send
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.access import Caller, Role, require
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.text.calls import keywords_in, positional_in
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
@@ -34,7 +34,7 @@ RERUN_TIMEOUT_S: Final = 90.0
 class Corrected(Struct, frozen=True, kw_only=True):
     """The answer to a correction. With ``is_repeated``, an earlier request has sent it."""
 
-    task: TaskSighting
+    task: TaskSnapshot
     rerun: Rerun
     is_repeated: bool
     is_kept: bool  # whether this request has sent it from its kept message

@@ -18,9 +18,9 @@ from cyme.features.workers.use_cases import Workers
 from cyme.models.records import Broker
 from cyme.models.running_workers import Ability
 from cyme.models.tasks import KeptDetails, TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import late_branches
 from cyme.values import replace
 from cyme.worker_protocol.workflows import UNLOCK_TASK
@@ -34,7 +34,7 @@ _NOT_KEPT_BY_PLAIN: Final = (
 class Selection(NamedTuple):
     """The failed tasks whose events match a filter."""
 
-    tasks: dict[str, TaskSighting]
+    tasks: dict[str, TaskSnapshot]
     cancelled: int  # further tasks that match, and are left out
     expected: set[str]  # likewise
     note: str  # a sentence if more tasks may match
@@ -60,7 +60,7 @@ class RetryFacts(UseCases):
 
     def select(self, task_filter: TaskFilter) -> Selection:
         states = rules.failed_states(task_filter)
-        failed: list[TaskSighting] = []
+        failed: list[TaskSnapshot] = []
         with late_branches() as late:
             if states:
                 failed += self._task_reports.matching(replace(task_filter, states=states))
@@ -80,7 +80,7 @@ class RetryFacts(UseCases):
 
     def described(self, uuids: Sequence[str]) -> tuple[ChosenTask, ...]:
         """Return tasks with their names and arguments, as far as events have reported them."""
-        seen = self._task_reports.sightings(uuids) if uuids else {}
+        seen = self._task_reports.snapshots(uuids) if uuids else {}
         return tuple(taken(seen[each]) if each in seen else ChosenTask(uuid=each) for each in uuids)
 
     def is_cancelled(self, uuid: str, group: str | None) -> bool:
@@ -93,11 +93,11 @@ class RetryFacts(UseCases):
         not reach back to the failure.
         """
         earlier = [each for each in tasks if each.failed_at < began_at]
-        sightings = self._task_reports.sightings([each.id for each in earlier])
+        snapshots = self._task_reports.snapshots([each.id for each in earlier])
         failed_at = {
             each.id: each.failed_at
             for each in earlier
-            if rules.is_unreported(sightings.get(each.id), each.failed_at)
+            if rules.is_unreported(snapshots.get(each.id), each.failed_at)
         }
         if not failed_at:
             return {}

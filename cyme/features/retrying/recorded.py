@@ -18,7 +18,7 @@ from cyme.features.retrying.rules import Call
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.workers.use_cases import Workers
 from cyme.models.access import Caller
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.text.corrections import Correction
 
 #: The timeout for one task, in seconds. The first one may have to load the application.
@@ -33,7 +33,7 @@ class RecordedCalls(UseCases):
         self._sending = sending
         self._workers = workers
 
-    def as_recorded(self, task: TaskSighting, queues_of: QueuesOf | None = None) -> Call:
+    def as_recorded(self, task: TaskSnapshot, queues_of: QueuesOf | None = None) -> Call:
         """Return the call of a task, as far as it is known. Raises like ``rules.call_of``.
 
         A plain worker does not report the queue of a task, but it may have only one.
@@ -47,7 +47,7 @@ class RecordedCalls(UseCases):
             queue = next(iter(queues)) if len(queues) == 1 else None
         return rules.call_of(task, queue)
 
-    def whole(self, task: TaskSighting, correction: Correction | None, queues_of: QueuesOf) -> Call:
+    def whole(self, task: TaskSnapshot, correction: Correction | None, queues_of: QueuesOf) -> Call:
         """Return the call to send for a task. Raises the error that says why there is none."""
         call = self.as_recorded(task, queues_of)
         has_route = self._find_application(None, self._find.app(call.app)) is not None

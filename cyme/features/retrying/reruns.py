@@ -8,15 +8,15 @@ from typing import NamedTuple
 from cyme.features.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, TaskReports
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.reruns import Standing, note_on, standing_of, withdrawn
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 
 class Known(NamedTuple):
     """What the histories say about some tasks. ``is_whole`` if each could be read."""
 
-    tasks: Mapping[str, TaskSighting]
+    tasks: Mapping[str, TaskSnapshot]
     notes: Mapping[str, Sequence[Attempt]]
     is_whole: bool
 
@@ -35,7 +35,7 @@ class Reruns:
         self._task_reports = task_reports
         self._telemetry = telemetry
 
-    def look_up(self, uuids: Sequence[str], at_hand: Mapping[str, TaskSighting]) -> Known:
+    def look_up(self, uuids: Sequence[str], at_hand: Mapping[str, TaskSnapshot]) -> Known:
         """Return what is known of some tasks. Those ``at_hand`` are not read again."""
         notes, is_whole = self._task_reports.operators_notes(uuids)
         tasks = {uuid: at_hand[uuid] for uuid in uuids if uuid in at_hand}
@@ -43,7 +43,7 @@ class Reruns:
         for of_task in notes.values():
             others += [it.next_uuid for it in of_task if it.next_uuid and it.is_unconfirmed]
         if others:
-            tasks |= self._task_reports.sightings(others, timeout_s=FIND_S)
+            tasks |= self._task_reports.snapshots(others, timeout_s=FIND_S)
         return Known(tasks, notes, is_whole)
 
     def closing_notes(self, uuids: Sequence[str]) -> list[Attempt]:
@@ -51,7 +51,7 @@ class Reruns:
         closing = []
         for at in range(0, len(uuids), FOUND_AT_A_TIME):
             notes, _ = self._task_reports.operators_notes(uuids[at : at + FOUND_AT_A_TIME])
-            tasks = self._task_reports.sightings(list(notes), timeout_s=FIND_S) if notes else {}
+            tasks = self._task_reports.snapshots(list(notes), timeout_s=FIND_S) if notes else {}
             for uuid, own in notes.items():
                 note = note_on(own, tasks.get(uuid))
                 if note is not None and not note.is_unconfirmed:

@@ -27,8 +27,8 @@ from cyme.models.tasks import KeptDetails, TaskState
 from cyme.monitoring.accounts.kinds import Nature, nature_of
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.reruns import UNDONE
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter, WorkerLocation, matcher
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.calls import keywords_in, positional_in
 from cyme.text.corrections import Correction
 from cyme.text.urls import MASK
@@ -140,7 +140,7 @@ class TaskRetry(Struct, frozen=True, kw_only=True):
 # --- a retry by id -------------------------------------------------------------------------------
 
 
-def filter_of_task(seen: TaskSighting | None) -> TaskFilter:
+def filter_of_task(seen: TaskSnapshot | None) -> TaskFilter:
     """Return where and since when to look for the message of one task."""
     if seen is None:
         return TaskFilter()  # a task's message may be kept for longer than its events
@@ -158,7 +158,7 @@ def is_accepted(retries: Sequence[TaskRetry]) -> bool:
 
 def refusal(
     uuid: str,
-    seen: TaskSighting | None,
+    seen: TaskSnapshot | None,
     retries: Sequence[TaskRetry],
     why_not_kept: Callable[[], str],
 ) -> Conflict:
@@ -204,7 +204,7 @@ def check_same_correction(uuid: str, rerun: Rerun, correction: Correction) -> No
 # --- a task without a kept message ---------------------------------------------------------------
 
 
-def call_of(task: TaskSighting, queue: str | None) -> Call:
+def call_of(task: TaskSnapshot, queue: str | None) -> Call:
     """Return the call of a task as far as it is recorded, or raise ``Conflict``."""
     if task.state not in UNDONE:
         raise Conflict(f"The task {task.uuid!r} has not failed. Its state is {task.state}.")
@@ -216,7 +216,7 @@ def call_of(task: TaskSighting, queue: str | None) -> Call:
 
 
 def call_to_send(
-    task: TaskSighting, call: Call, correction: Correction | None, *, has_route: bool
+    task: TaskSnapshot, call: Call, correction: Correction | None, *, has_route: bool
 ) -> Call:
     """Return a recorded call with its correction, or raise the error that keeps it from being sent.
 
@@ -271,13 +271,13 @@ def takes_expected(task_filter: TaskFilter) -> bool:
     return task_filter.failure is not None or task_filter.group is not None
 
 
-def is_expected(task: TaskSighting) -> bool:
+def is_expected(task: TaskSnapshot) -> bool:
     """Return whether a task has failed on purpose. ``throws=(Exception,)`` excuses no defect."""
     faults_of_code = {Nature.DEFECT, Nature.MISMATCH}
     return task.is_expected and nature_of(task.exception or "") not in faults_of_code
 
 
-def is_unreported(seen: TaskSighting | None, failed_at: float) -> bool:
+def is_unreported(seen: TaskSnapshot | None, failed_at: float) -> bool:
     """Return whether no event reports the failure of a kept task, or anything after it."""
     if seen is None:
         return True
@@ -312,7 +312,7 @@ def matches_message(
     args, kwargs = arguments
     if apps.isdisjoint(task_filter.apps or apps):
         return False  # also without any app: workers of another cluster may keep tasks there too
-    sighting = TaskSighting(
+    snapshot = TaskSnapshot(
         uuid=uuid,
         name=details.name,
         shadow=details.shadow,
@@ -325,7 +325,7 @@ def matches_message(
         kwargs=kwargs,
     )
     matches = matcher(replace(task_filter, apps=None), locate)
-    return matches(sighting)
+    return matches(snapshot)
 
 
 # --- what a retry reports ------------------------------------------------------------------------

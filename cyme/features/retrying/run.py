@@ -32,7 +32,7 @@ from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.reruns import Standing, operators_note
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
@@ -112,7 +112,7 @@ class RetryRun:
         self._anew = RecordedTasks(parts.recorded, caller, self._sender.sent_as)
         self._queues_of = cache(parts.recorded.queues_of)
         self.selected: set[str] = set()
-        self._sightings: Mapping[str, TaskSighting] = {}
+        self._snapshots: Mapping[str, TaskSnapshot] = {}
         self._is_over = False
         self._moved_at: float | None = None
         #: The failure time of each task that has been handled, by id.
@@ -172,10 +172,10 @@ class RetryRun:
         anew = self.recorded[:count] if self.options.anew else []
         return anew + list(islice(self._seen, count - len(anew)))
 
-    def select(self, uuids: Iterable[str], sightings: Mapping[str, TaskSighting] = {}) -> None:
+    def select(self, uuids: Iterable[str], snapshots: Mapping[str, TaskSnapshot] = {}) -> None:
         """Replace the ids of the tasks to run again. Call this before ``run``."""
         self.selected = set(uuids)
-        self._sightings = sightings
+        self._snapshots = snapshots
 
     def note_awaited(self, uuids: Iterable[str]) -> None:
         """Note the tasks whose chords wait for them again."""
@@ -288,7 +288,7 @@ class RetryRun:
             if self.unreported is not None:
                 self._select_unreported(self.unreported, batch, kept)
             uuids = [each.id for each in batch if each.id in self.selected]
-            known = self._parts.reruns.look_up(uuids, self._sightings)
+            known = self._parts.reruns.look_up(uuids, self._snapshots)
             for task in batch:
                 yield task, known
 
@@ -380,10 +380,10 @@ class RetryRun:
 
     def _go_through_records(self) -> None:
         met = (self._seen.keys() - self._vanished) | self.repeated.keys() | self._cut_off
-        at = {uuid: task.at for uuid, task in self._sightings.items()}
+        at = {uuid: task.at for uuid, task in self._snapshots.items()}
         oldest_first = iter(sorted(self.selected - met, key=lambda uuid: at.get(uuid, 0.0)))
         while uuids := list(islice(oldest_first, LOOKED_UP_AT_A_TIME)):
-            known = self._parts.reruns.look_up(uuids, self._sightings)
+            known = self._parts.reruns.look_up(uuids, self._snapshots)
             if self.rate and self.options.anew and not known.is_whole:
                 raise Unavailable(_CANNOT_TELL)
             if self.rate:  # it may take hours, and workers may change their queues
@@ -394,7 +394,7 @@ class RetryRun:
                 self._sender.let_others_run()
         self._sender.send_rest(self._anew)
 
-    def _deal_with_record(self, task: TaskSighting, known: Known) -> None:
+    def _deal_with_record(self, task: TaskSnapshot, known: Known) -> None:
         if self._parts.facts.has_succeeded(task.uuid):
             self.succeeded.add(task.uuid)
             return

@@ -32,11 +32,11 @@ from cyme.models.records import Broker
 from cyme.models.task_events import STARTED
 from cyme.monitoring.accounts.periods import all_run_times
 from cyme.monitoring.accounts.record import Account
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.baselines import DAY_S
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: The review looks back this many seconds.
@@ -157,10 +157,10 @@ class ReviewFactFinder(UseCases):
     # --- runs -----------------------------------------------------------------------------------
 
     def _runs(
-        self, ledger: TaskLedger, stored: Iterable[TaskSighting]
+        self, ledger: TaskLedger, stored: Iterable[TaskSnapshot]
     ) -> Mapping[_Name, list[Run]]:
         app_of = cache(self._app_of)
-        named: list[tuple[_Name, SeenTask | TaskSighting]] = [
+        named: list[tuple[_Name, SeenTask | TaskSnapshot]] = [
             ((each.app or "", each.name), each) for each in stored
         ]
         recent = ledger.recents.newest(lambda _: True, TASKS_MAX)

@@ -15,10 +15,10 @@ from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.cooperation import cooperatively
 from cyme.models.tasks import TaskState
 from cyme.monitoring.accounts.record import Account
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import CURED, TaskFilter
 from cyme.monitoring.performance.run_times import RunTimes
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
 #: The history is asked for this many runs of each of so many names with long runs or countdowns.
 RUNS_MAX: Final = 40
@@ -45,11 +45,11 @@ class Samples:
     def __init__(self, task_reports: TaskReports) -> None:
         self._task_reports = task_reports
 
-    def stored_runs(self, accounts: Sequence[tuple[RunTimes, Account]]) -> list[TaskSighting]:
+    def stored_runs(self, accounts: Sequence[tuple[RunTimes, Account]]) -> list[TaskSnapshot]:
         """Return the rare runs that matter, which a busy broker soon drops from memory."""
         times = cooperatively(accounts)
         rare = [(it, each) for it, each in times if it.longer_than(LONG_S) or _has_held(each)]
-        tasks: list[TaskSighting] = []
+        tasks: list[TaskSnapshot] = []
         longest_first = nlargest(NAMES_MAX, rare, key=lambda pair: pair[0].typical_s)
         for rank, (run_times, account) in enumerate(longest_first):
             runs = self._search(account.app, names=(account.name,), limit=RUNS_MAX)
@@ -58,9 +58,9 @@ class Samples:
                 tasks += self._followers(account.app, runs)
         return tasks
 
-    def _followers(self, app: str, long_runs: Iterable[TaskSighting]) -> list[TaskSighting]:
+    def _followers(self, app: str, long_runs: Iterable[TaskSnapshot]) -> list[TaskSnapshot]:
         ended = [(each.worker, each.ended_at) for each in long_runs if each.ended_at]
-        tasks: list[TaskSighting] = []
+        tasks: list[TaskSnapshot] = []
         for worker, at in ended[:FOLLOWED_RUNS_MAX]:
             period = {"since": at, "until": at + FOLLOWERS_S}
             tasks += self._search(app, workers=(worker,), limit=FOLLOWERS_MAX, **period)
@@ -71,16 +71,16 @@ class Samples:
         return {(it.app, it.name): self._retried(it) for it in accounts[:RETRIED_NAMES_MAX]}
 
     def _retried(self, account: Account) -> list[Retried]:
-        tasks: list[TaskSighting] = []
+        tasks: list[TaskSnapshot] = []
         for state in (CURED, TaskState.FAILURE):
             names = (account.name,)
             tasks += self._search(account.app, names=names, states=(state,), limit=RETRIED_MAX)
         latest = nlargest(RETRIED_MAX, (it for it in tasks if it.retries), key=lambda it: it.at)
         # Only a lookup by id has the earlier attempts.
-        whole = self._task_reports.sightings([it.uuid for it in latest], timeout_s=QUERY_S)
+        whole = self._task_reports.snapshots([it.uuid for it in latest], timeout_s=QUERY_S)
         return [_attempts_of(whole[each.uuid]) for each in latest if each.uuid in whole]
 
-    def _search(self, app: str, **criteria: Any) -> list[TaskSighting]:
+    def _search(self, app: str, **criteria: Any) -> list[TaskSnapshot]:
         return self._task_reports.recent(TaskFilter(apps=(app,), **criteria), timeout_s=QUERY_S)
 
 
@@ -88,7 +88,7 @@ def _has_held(account: Account) -> bool:
     return any(each.work.held for each in account.periods)
 
 
-def _attempts_of(task: TaskSighting) -> Retried:
+def _attempts_of(task: TaskSnapshot) -> Retried:
     attempts = [(started_at, ended_at) for _, started_at, ended_at, _ in task.tries]
     if task.started_at is not None:
         attempts.append((task.started_at, task.at))
@@ -96,7 +96,7 @@ def _attempts_of(task: TaskSighting) -> Retried:
     return Retried(attempts, has_failed=task.state == TaskState.FAILURE, left_out=left_out)
 
 
-def run_of(task: SeenTask | TaskSighting) -> Run | None:
+def run_of(task: SeenTask | TaskSnapshot) -> Run | None:
     """Return the run of a task that a worker has received."""
     if task.received_at is None:
         return None

@@ -230,11 +230,11 @@ class RunningTasks(UseCases):
 
     def _runner_of(self, uuid: str) -> str:
         """Return the instance that has a task, or the node name of a worker that has none."""
-        sighting = self._task_reports.sighting(uuid)
-        if sighting is not None and sighting.instance:
-            return sighting.instance
-        if sighting is not None and sighting.state == TaskState.STARTED:
-            return sighting.worker or ""
+        snapshot = self._task_reports.snapshot(uuid)
+        if snapshot is not None and snapshot.instance:
+            return snapshot.instance
+        if snapshot is not None and snapshot.state == TaskState.STARTED:
+            return snapshot.worker or ""
         for worker in self._workers.surveyed():
             if uuid in {task.uuid for task in worker.running}:
                 return worker.node

@@ -24,7 +24,7 @@ from msgspec import Struct
 from cyme.brokers.surveys import OpenRules
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
-from cyme.features.mirroring.duty import LOG_PERIOD_S, QUIET_MIRROR_PERIOD_S
+from cyme.features.mirroring.loop import LOG_PERIOD_S, QUIET_MIRROR_PERIOD_S
 from cyme.features.mirroring.merging import MIRROR_TIMEOUT_S, can_store, update_document
 from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.features.schedules.rules.replicas import fingerprint

@@ -32,9 +32,9 @@ from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 
 #: Number of next and of last runs that are reported.
 RUNS_SHOWN: Final = 5
@@ -75,7 +75,7 @@ class PastRun(Struct, frozen=True, kw_only=True):
 
     due: float
     uuid: str
-    task: TaskSighting | None  # None if no branch knows the task, or not any more
+    task: TaskSnapshot | None  # None if no branch knows the task, or not any more
 
 
 class ScheduleRuns(UseCases):
@@ -121,11 +121,11 @@ class ScheduleRuns(UseCases):
             due[each.app, each.name] = [(at, run_id(each, at)) for at in runs]
             if number % BATCH == 0:
                 gevent.sleep(YIELD_S)
-        sightings = self._task_reports.sightings(
+        snapshots = self._task_reports.snapshots(
             [uuid for runs in due.values() for _, uuid in runs]
         )
         return {
-            key: [PastRun(due=at, uuid=uuid, task=sightings.get(uuid)) for at, uuid in runs]
+            key: [PastRun(due=at, uuid=uuid, task=snapshots.get(uuid)) for at, uuid in runs]
             for key, runs in due.items()
         }
 
@@ -141,7 +141,7 @@ class ScheduleRuns(UseCases):
         events = self._feed.history(sent, SUCCESSES_CHECKED, timeout_s=EVENTS_TIMEOUT_S).events
         own = (each for each in events if each.data.get("schedule") == schedule.name)
         moments = {str(each.data.get("uuid")): each.at for each in own}
-        tasks = self._task_reports.sightings(list(moments)) if moments else {}
+        tasks = self._task_reports.snapshots(list(moments)) if moments else {}
         return [PastRun(due=moments[uuid], uuid=uuid, task=task) for uuid, task in tasks.items()]
 
     def _last_due_success(self, schedule: Schedule, last: Sequence[PastRun]) -> PastRun | None:
@@ -199,11 +199,11 @@ class ScheduleRuns(UseCases):
         """
         before = {run.id: self._before(run) for run in runs}
         ids = [uuid for earlier in before.values() for uuid in earlier]
-        sightings = self._task_reports.sightings(ids, timeout_s=OVERLAP_TIMEOUT_S)
-        going = {uuid for uuid, task in sightings.items() if self._goes_on(task)}
+        snapshots = self._task_reports.snapshots(ids, timeout_s=OVERLAP_TIMEOUT_S)
+        going = {uuid for uuid, task in snapshots.items() if self._goes_on(task)}
         return frozenset(run for run, earlier in before.items() if going.intersection(earlier))
 
-    def _goes_on(self, task: TaskSighting) -> bool:
+    def _goes_on(self, task: TaskSnapshot) -> bool:
         """Return whether a run is unfinished. The event of its end may have been missed."""
         if TaskState(task.state).is_final:
             return False
@@ -229,7 +229,7 @@ class ScheduleRuns(UseCases):
         return [sent.id, *later] if sent else later
 
 
-def _run_of(schedule: Schedule, task: TaskSighting) -> PastRun | None:
+def _run_of(schedule: Schedule, task: TaskSnapshot) -> PastRun | None:
     # The clock of a worker may be a little behind.
     sent_at = (task.sent_at or task.received_at or task.at) + 1.0
     for due in last_due(schedule, sent_at, RUNS_SHOWN):

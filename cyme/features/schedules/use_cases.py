@@ -1,6 +1,6 @@
 """Use cases of schedules, the periodic tasks of an app, which all branches know.
 
-``duty`` decides which branch sends the runs. This module stores each schedule as the
+``loop`` decides which branch sends the runs. This module stores each schedule as the
 message that its application would send, so that any branch can send it without the application. If
 the application's own code takes part in sending, the application sends each run
 (``application_runs``).

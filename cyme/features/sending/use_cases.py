@@ -23,8 +23,8 @@ from cyme.models.task_events import QUEUED_URL_TASK, exception_class, shown_url
 from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.attempts.heard import WHY_LOST
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.values import replace
 
@@ -179,7 +179,7 @@ class Tasks(UseCases):
             return TaskOutcome(state=state, note=WHY_LOST)
         return self._ended(app, stored, seen) if state.is_final else replace(stored, state=state)
 
-    def _ended(self, app: App, stored: TaskOutcome, seen: TaskSighting) -> TaskOutcome:
+    def _ended(self, app: App, stored: TaskOutcome, seen: TaskSnapshot) -> TaskOutcome:
         """Return the outcome of a finished task whose result was not found."""
         if not stored.note and self._clock.wall() - seen.at < KEPT_AFTER_S:
             return stored  # its result is on its way

@@ -25,6 +25,7 @@ from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.running_workers import RunningWorker
 from cyme.models.task_events import LOST, RECEIVED, RETRIED, STARTED
 from cyme.models.workers import TaskHolders
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.collected import Collected
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S, WorkerRecord
 from cyme.monitoring.local_workers import LocalWorkers
@@ -32,7 +33,6 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: Timeouts in seconds: for a call to a branch or a broker, and for the answers of workers.
@@ -76,7 +76,7 @@ class SettlingFacts(UseCases):
 
     # --- brokers --------------------------------------------------------------------------------
 
-    def broker_of(self, task: SeenTask | TaskSighting) -> Broker | None:
+    def broker_of(self, task: SeenTask | TaskSnapshot) -> Broker | None:
         """Return the broker of a task, with the settings of its worker; None if it is not known."""
         instance = self._instance_of(task.worker)
         if instance is not None and not instance.deleted:
@@ -88,7 +88,7 @@ class SettlingFacts(UseCases):
         app = self._records.app(name)
         return None if app is None else self._find.broker_of(app)
 
-    def is_of(self, key: str, task: TaskSighting) -> bool:
+    def is_of(self, key: str, task: TaskSnapshot) -> bool:
         """Return whether a stored task belongs to a ledger. A row does not name its broker."""
         broker = self.broker_of(task)
         if broker is None:

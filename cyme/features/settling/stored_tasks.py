@@ -12,9 +12,9 @@ from typing import Final
 
 from cyme.features.tasks.use_cases import FOUND_AT_A_TIME, TaskReports
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
 #: So many of the newest tasks are read that workers had, and so many that waited. The older ones
 #: follow once these are settled.
@@ -27,7 +27,7 @@ _STATES: Final = (
 
 
 def stored_tasks(
-    reports: TaskReports, is_wanted: Callable[[TaskSighting], bool]
+    reports: TaskReports, is_wanted: Callable[[TaskSnapshot], bool]
 ) -> Iterator[SeenTask]:
     """Yield open tasks from the histories of all branches."""
     for states in _STATES:
@@ -35,5 +35,5 @@ def stored_tasks(
         uuids = (row.uuid for row in rows if is_wanted(row))
         # A list lacks some fields, which the next write of a task must not erase.
         while some := list(islice(uuids, FOUND_AT_A_TIME)):
-            found = reports.sightings(some).values()
+            found = reports.snapshots(some).values()
             yield from (SeenTask.of(each) for each in found if each.state in states)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.text.arguments import ArgumentMask, Unmasked
 from cyme.text.urls import MASK
 from cyme.text.values import cut
@@ -22,7 +22,7 @@ _NOT_REPORTED: Final = "The result may repeat a secret of the arguments, so it i
 
 
 def masked_outcome(
-    outcome: TaskOutcome, seen: TaskSighting | None, mask: ArgumentMask
+    outcome: TaskOutcome, seen: TaskSnapshot | None, mask: ArgumentMask
 ) -> TaskOutcome:
     if seen is not None and MASK in f"{seen.args}{seen.kwargs}":
         return _as_reported(outcome, seen)
@@ -34,7 +34,7 @@ def masked_outcome(
     )
 
 
-def _as_reported(outcome: TaskOutcome, seen: TaskSighting) -> TaskOutcome:
+def _as_reported(outcome: TaskOutcome, seen: TaskSnapshot) -> TaskOutcome:
     if outcome.state is TaskState.SUCCESS:
         return replace(outcome, result=None, note=outcome.note or _NOT_REPORTED)
     return replace(outcome, result=seen.exception, traceback=seen.traceback)

@@ -7,8 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.vitals import QueueVitals
 from cyme.text.values import cut
 from cyme.text.words import counted, first_few
 
@@ -29,7 +30,7 @@ class ChosenTask(Struct, frozen=True, kw_only=True):
     kwargs: str | None = None
 
 
-def taken(task: TaskSighting) -> ChosenTask:
+def taken(task: TaskSnapshot) -> ChosenTask:
     return ChosenTask(
         uuid=task.uuid,
         name=task.name,
@@ -38,7 +39,7 @@ def taken(task: TaskSighting) -> ChosenTask:
     )
 
 
-def note_on_gaps(tasks: Sequence[TaskSighting]) -> str | None:
+def note_on_gaps(tasks: Sequence[TaskSnapshot]) -> str | None:
     if not tasks:
         return None
     at_least = "at least " if len(tasks) >= GAPS_COUNTED_MAX else ""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.features.tasks.use_cases import FIND_S, SELECTED_MAX, TASK_QUERY_TIMEOUT_S, TaskReports
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import CURED, LIMIT_MAX, TaskFilter
 from cyme.monitoring.listing.merging import FoundTasks, found_tasks, latest_by_id
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.values import replace
 
@@ -19,7 +19,7 @@ class TaskSorting(UseCases):
         self._task_reports = task_reports
         self._telemetry = telemetry
 
-    def first(self, wanted: TaskFilter, order: TaskOrder) -> list[TaskSighting]:
+    def first(self, wanted: TaskFilter, order: TaskOrder) -> list[TaskSnapshot]:
         """Return the first matching tasks of an order, up to the filter's limit."""
         if wanted.failure is not None or wanted.states == (CURED,):  # no column has these
             newest = self._task_reports.matching(replace(wanted, limit=SELECTED_MAX))

@@ -21,6 +21,7 @@ from cyme.models.records import App, BranchId, Instance
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.reruns import UNDONE, is_closed, note_on
+from cyme.monitoring.attempts.snapshot import VALUES, TaskSnapshot
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.failure_groups import failure_id
@@ -48,7 +49,7 @@ from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
-from cyme.monitoring.vitals import VALUES, TaskSighting, TaskTotals
+from cyme.monitoring.vitals import TaskTotals
 from cyme.peers.late_branches import late_branches, note_late
 from cyme.peers.remote import remote
 from cyme.text.words import counted, listed
@@ -76,7 +77,7 @@ RECHECKED_MAX: Final = 500
 T = TypeVar("T")
 
 
-def _age(task: TaskSighting) -> float:
+def _age(task: TaskSnapshot) -> float:
     return task.at
 
 
@@ -94,7 +95,7 @@ class TaskReports(UseCases):
 
     def recent(
         self, wanted: TaskFilter, *, timeout_s: float = TASK_QUERY_TIMEOUT_S
-    ) -> list[TaskSighting]:
+    ) -> list[TaskSnapshot]:
         """Return the matching tasks from all branches, the newest first."""
         return list(self.page(wanted, timeout_s=timeout_s).tasks)
 
@@ -127,19 +128,19 @@ class TaskReports(UseCases):
         return [each for each in needed if each != self._peers.here and self._peers.is_absent(each)]
 
     def up_to_date(
-        self, tasks: Sequence[TaskSighting], wanted: TaskFilter, timeout_s: float
-    ) -> tuple[TaskSighting, ...]:
+        self, tasks: Sequence[TaskSnapshot], wanted: TaskFilter, timeout_s: float
+    ) -> tuple[TaskSnapshot, ...]:
         """Refresh tasks from all branches, and drop those that no longer match.
 
         A branch that stopped collecting after a task started lists it as running for ever. The
         branch that saw the task end does not list it, because there it does not match the filter.
         """
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS or not task.name]
-        sightings: dict[str, TaskSighting] = {}
+        snapshots: dict[str, TaskSnapshot] = {}
         for at in range(0, len(unsure), LIMIT_MAX):  # more may not fit into an answer
-            sightings |= self.sightings(unsure[at : at + LIMIT_MAX], timeout_s=timeout_s)
-        latest = (sightings.get(task.uuid, task) for task in tasks)
-        # A later sighting may lack the arguments that its task was found by.
+            snapshots |= self.snapshots(unsure[at : at + LIMIT_MAX], timeout_s=timeout_s)
+        latest = (snapshots.get(task.uuid, task) for task in tasks)
+        # A later snapshot may lack the arguments that its task was found by.
         recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
         matches = matcher(recheck, self._telemetry.locate)
         return tuple(task for task in latest if matches(task))
@@ -219,7 +220,7 @@ class TaskReports(UseCases):
     ) -> tuple[TaskCount, ...]:
         return tuple(self._telemetry.known.counts(filters, timeout_s=timeout_s))
 
-    def with_gaps(self, wanted: TaskFilter) -> list[TaskSighting]:
+    def with_gaps(self, wanted: TaskFilter) -> list[TaskSnapshot]:
         """Return the newest tasks of a filter whose arguments are recorded only in part."""
         if not self.keeps_arguments():
             return []
@@ -230,7 +231,7 @@ class TaskReports(UseCases):
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
 
-    def why_without_values(self, task: TaskSighting) -> str:
+    def why_without_values(self, task: TaskSnapshot) -> str:
         """Return a sentence on why the history lacks the arguments or the result of a task."""
         if task.url:
             return "The history has only the address of a queued URL."
@@ -263,7 +264,7 @@ class TaskReports(UseCases):
                 unrecorded.add(instance.app)
         return sorted(unrecorded)
 
-    def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
+    def matching(self, wanted: TaskFilter) -> Iterator[TaskSnapshot]:
         """Yield the matching tasks, the newest first, up to the filter's limit.
 
         A slow branch is asked once more. After that, ``late_branches`` names it.
@@ -293,22 +294,22 @@ class TaskReports(UseCases):
             # Each page is a search of its own, so pages grow as long as they fit into an answer.
             at_a_time = min(4 * at_a_time, max(FOUND_AT_A_TIME, count_in_reply(page.tasks)))
 
-    def _with_values(self, tasks: Iterator[TaskSighting]) -> Iterator[TaskSighting]:
+    def _with_values(self, tasks: Iterator[TaskSnapshot]) -> Iterator[TaskSnapshot]:
         """Add to brief tasks what they lack."""
         while some := list(islice(tasks, FOUND_AT_A_TIME)):
-            whole = self.sightings([each.uuid for each in some], timeout_s=FIND_S)
+            whole = self.snapshots([each.uuid for each in some], timeout_s=FIND_S)
             for task in some:
                 source = whole.get(task.uuid, task)
                 yield replace(task, **{name: getattr(source, name) for name in VALUES})
 
-    def still_open(self, tasks: Iterable[TaskSighting]) -> Iterator[TaskSighting]:
+    def still_open(self, tasks: Iterable[TaskSnapshot]) -> Iterator[TaskSnapshot]:
         """Yield the tasks, but for the failures that an operator has run again."""
         rest = iter(tasks)
         while some := list(islice(rest, PAGE_MAX)):
             notes, _ = self.operators_notes([it.uuid for it in some if it.state in UNDONE])
             yield from (each for each in some if not is_closed(notes.get(each.uuid, ()), each))
 
-    def successor_of(self, task: TaskSighting) -> str | None:
+    def successor_of(self, task: TaskSnapshot) -> str | None:
         """Return the new id under which an operator has run a task's failure again, if any."""
         notes, _ = self.operators_notes([task.uuid] if task.state in UNDONE else [])
         note = note_on(notes.get(task.uuid, ()), task)
@@ -348,7 +349,7 @@ class TaskReports(UseCases):
         found = self._telemetry.known.search(wanted, limit, timeout_s=timeout_s)
         return OwnTasks(tasks=found.tasks, is_whole=len(found.tasks) < limit, is_late=found.is_late)
 
-    def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSighting:
+    def find(self, uuid: str, *, timeout_s: float = TASK_QUERY_TIMEOUT_S) -> TaskSnapshot:
         """Return what the branches know of a task.
 
         Raises:
@@ -356,7 +357,7 @@ class TaskReports(UseCases):
             Unavailable: A branch that may know it did not answer in time.
         """
         collecting = self._telemetry.collecting
-        seen: list[TaskSighting] = []
+        seen: list[TaskSnapshot] = []
         answered: set[BranchId] = set()
         # Most requests are for a task of the last hour. A source that is slow is asked again.
         for branches in (collecting.sources(), set(self._members.ids())):
@@ -386,32 +387,32 @@ class TaskReports(UseCases):
             "result of a queued URL is at /<app>/query/<uuid>/result/.",
         )
 
-    def sighting(self, uuid: str) -> TaskSighting | None:
+    def snapshot(self, uuid: str) -> TaskSnapshot | None:
         """Return a task as ``find`` does, or None. It is for actions that work without it too."""
         try:
             return self.find(uuid)
         except (NotFound, Unavailable):
             return None
 
-    def sightings(
+    def snapshots(
         self, uuids: Sequence[str], *, timeout_s: float = TASK_QUERY_TIMEOUT_S
-    ) -> Mapping[str, TaskSighting]:
-        """Return the latest sighting of each task, by id. Unknown tasks are left out."""
+    ) -> Mapping[str, TaskSnapshot]:
+        """Return the latest snapshot of each task, by id. Unknown tasks are left out."""
         parts = self._ask_all(self.task_sightings_here, timeout_s=timeout_s, uuids=tuple(uuids))
         return latest_by_id(chain.from_iterable(parts))
 
     @remote(writes=False)
     def task_sightings_here(
         self, uuids: tuple[str, ...], *, timeout_s: float
-    ) -> tuple[TaskSighting, ...]:
+    ) -> tuple[TaskSnapshot, ...]:
         return tuple(self._telemetry.known.find(uuids, timeout_s=timeout_s))
 
     @remote(writes=False)
-    def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
+    def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSnapshot | None:
         """Only Cyme 0.7 makes this call."""
         return next(iter(self._telemetry.known.find((uuid,), timeout_s=timeout_s)), None)
 
-    def attempts(self, task: TaskSighting) -> tuple[list[Attempt], bool]:
+    def attempts(self, task: TaskSnapshot) -> tuple[list[Attempt], bool]:
         """Return the attempts of a task, and whether all histories could be read."""
         needed = self._telemetry.copies.needed()
         parts = self._peers.ask_all(

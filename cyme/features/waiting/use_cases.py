@@ -35,10 +35,10 @@ from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.text.words import counted, first_few
 from cyme.values import replace
@@ -252,12 +252,12 @@ class QueueTasks(UseCases):
     def _with_events(self, tasks: Sequence[QueueTask]) -> list[QueueTask]:
         """Add what only events show."""
         held = [each.uuid for each in tasks if each.worker]
-        sightings: Mapping[str, TaskSighting] = {}
+        snapshots: Mapping[str, TaskSnapshot] = {}
         with suppress(Unavailable):  # the list is still right without these details
             found = self._telemetry.known.find(held, timeout_s=STEP_S) if held else ()
-            sightings = {each.uuid: each for each in found}
+            snapshots = {each.uuid: each for each in found}
         return [
-            _with_sighting(it, sightings.get(it.uuid)) if it.worker else self._with_age(it)
+            _with_snapshot(it, snapshots.get(it.uuid)) if it.worker else self._with_age(it)
             for it in tasks
         ]
 
@@ -292,7 +292,7 @@ def _worth_reading(places: Sequence[tuple[Stage, str, int | None]], count: int) 
     return names
 
 
-def _with_sighting(task: QueueTask, seen: TaskSighting | None) -> QueueTask:
+def _with_snapshot(task: QueueTask, seen: TaskSnapshot | None) -> QueueTask:
     if seen is None:
         return task
     return replace(

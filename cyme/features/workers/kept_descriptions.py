@@ -1,4 +1,4 @@
-"""Keeps the descriptions of a large fleet for a moment, because several duties read all of them.
+"""Keeps the descriptions of a large fleet for a moment, because several loops read all of them.
 
 A worker is described anew at once if it starts, ends, falls silent, answers or changes its release.
 Only what each heartbeat or task changes can be out of date, such as its last sign and its load.

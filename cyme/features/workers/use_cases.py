@@ -102,7 +102,7 @@ class Workers(UseCases):
         """Return the unsupervised workers of a broker, and those that have just ended.
 
         With ``since``, all that were seen from that moment on are there, for up to an hour. Most of
-        those may have departed, so a periodic duty does without them.
+        those may have departed, so a periodic loop does without them.
         """
         return _joined(each.recent(broker, since) for each in self._sources)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.workflows import WorkflowTask
 
 
@@ -22,7 +22,7 @@ class Children:
         self._read: set[str] = set()  # the roots of the workflows
         self._by_parent: dict[str, set[str]] = {}
 
-    def learn(self, tasks: Sequence[TaskSighting]) -> None:
+    def learn(self, tasks: Sequence[TaskSnapshot]) -> None:
         roots = {task.root or task.uuid for task in tasks} - self._read
         if roots and self._left > 0:
             tied = self._below(list(roots), self._left)
@@ -35,7 +35,7 @@ class Children:
         """Return the sorted ids of the tasks that a learned task has sent."""
         return sorted(self._by_parent.get(uuid, ()))
 
-    def _add(self, tasks: Iterable[TaskSighting | WorkflowTask]) -> None:
+    def _add(self, tasks: Iterable[TaskSnapshot | WorkflowTask]) -> None:
         for task in tasks:
             if task.parent:
                 self._by_parent.setdefault(task.parent, set()).add(task.uuid)

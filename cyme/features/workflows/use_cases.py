@@ -37,7 +37,7 @@ from cyme.features.workflows.rules.shape import (
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 from cyme.models.tasks import KeptDetails
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.workflows import WorkflowTask, workflow_task
 from cyme.peers.remote import remote
 from cyme.text.corrections import Correction
@@ -119,7 +119,7 @@ class Workflows(UseCases):
             rows=rows_of(shape, focus=uuid, members=members, now=now),
         )
 
-    def relatives(self, task: TaskSighting) -> Relatives:
+    def relatives(self, task: TaskSnapshot) -> Relatives:
         gathered = self._facts.gather(task.uuid, limit=RELATIVES_MAX, timeout_s=RELATIVES_S)
         own = gathered.tasks.setdefault(task.uuid, workflow_task(task, task.app, task.instance))
         return relatives_of(own, list(gathered.tasks.values()), is_whole=gathered.is_whole)

@@ -63,7 +63,7 @@ from cyme.hosting.cluster.protocol.messages import (
     Published,
 )
 from cyme.hosting.cluster.protocol.node import LAG_S_MAX, TICK_S, Node, NodeSettings
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.hosting.cluster.rpc import RpcServer
 from cyme.hosting.supervisor.supervisor import Supervisor
 from cyme.models.branches import is_before
@@ -147,7 +147,7 @@ class Driver:
         self._wall_ahead_s = clock.wall() - clock.monotonic()
         self._on_halt = on_halt
         self._supervisor: Supervisor | None = None
-        self._examine: Callable[[Instance], tuple[Verdict, str]] | None = None
+        self._examine: Callable[[Instance], tuple[Availability, str]] | None = None
         self._actions: deque[NodeAction] = deque()
         self._performing = False
         self._log = RateLimitedLog(logger, clock)
@@ -186,7 +186,7 @@ class Driver:
         self._ticking = gevent.spawn(self._tick)
 
     def attach(
-        self, supervisor: Supervisor, examine: Callable[[Instance], tuple[Verdict, str]]
+        self, supervisor: Supervisor, examine: Callable[[Instance], tuple[Availability, str]]
     ) -> None:
         """Set the supervisor, and the function that checks whether a takeover is allowed."""
         self._supervisor = supervisor
@@ -488,7 +488,7 @@ class Driver:
             self.do(self.node.on_not_written(self.now(), instance))
 
     def _find_out(self, instance: Instance) -> None:
-        verdict = Verdict.BROKER_AWAY
+        verdict = Availability.BROKER_AWAY
         why = "this branch is still starting"
         if self._examine is not None:
             verdict, why = self._examine(instance)

@@ -21,8 +21,8 @@ from cyme.application.specs import WorkerDefaults, broker_of, explicit_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitors import Brokers
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
-from cyme.hosting.supervisor.rules.state import Policy
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
+from cyme.hosting.supervisor.rules.state import Timeouts
 from cyme.models.application import FindApplication
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker, Instance, WorkerSpec
@@ -68,7 +68,7 @@ class LivenessCheck:
         is_on_this_machine: Callable[[BranchId], bool],
         applications: LoadedApplications | None = None,
         spec_in_use: SpecInUse = explicit_spec,
-        wait_after_revived_s: float = Policy().wait_after_broker_revived_s,
+        wait_after_revived_s: float = Timeouts().wait_after_broker_revived_s,
     ) -> None:
         self._brokers = brokers
         self._records = records
@@ -82,7 +82,7 @@ class LivenessCheck:
         self._wait_after_revived_s = wait_after_revived_s
         self._polls: dict[Broker, _Polls] = {}
 
-    def examine(self, instance: Instance) -> tuple[Verdict, str]:
+    def examine(self, instance: Instance) -> tuple[Availability, str]:
         """Return whether this branch may run an instance, and why not, or what remains in doubt.
 
         This takes about ``POLLS * POLL_TIMEOUT_S`` if the worker is silent, and longer if the
@@ -90,20 +90,20 @@ class LivenessCheck:
         """
         app = self._records.app(instance.app)
         if app is None:
-            return Verdict.UNFIT, f"this branch does not know its app {instance.app!r}"
+            return Availability.UNFIT, f"this branch does not know its app {instance.app!r}"
         desired_spec = wanted_spec(self._records, instance, app)
         if why := self._why_unfit(desired_spec):
             last_good = self._spec_in_use(instance, app)
             if last_good == desired_spec or self._why_unfit(last_good):
-                return Verdict.UNFIT, why
+                return Availability.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
         broker = broker_of(in_use, None, self._default_broker, self._find_application)
         if broker.is_embedded and not self._is_on_this_machine(instance.owner):
-            return Verdict.UNFIT, f"its tasks are in the embedded broker of {instance.owner!r}"
+            return Availability.UNFIT, f"its tasks are in the embedded broker of {instance.owner!r}"
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:
-            return Verdict.UNFIT, exc.detail
+            return Availability.UNFIT, exc.detail
         return self._ask_witness(broker, control, node_name(instance.name, instance.owner))
 
     def _why_unfit(self, spec: WorkerSpec) -> str:
@@ -118,23 +118,26 @@ class LivenessCheck:
                 return exc.detail
         return ""
 
-    def _ask_witness(self, broker: Broker, control: Control, node: str) -> tuple[Verdict, str]:
+    def _ask_witness(self, broker: Broker, control: Control, node: str) -> tuple[Availability, str]:
         try:
             is_there = self._answers(broker, control, node)
         except (BrokerUnavailable, DeadlineExceeded, Overloaded) as exc:
-            return Verdict.BROKER_AWAY, exc.detail
+            return Availability.BROKER_AWAY, exc.detail
         if is_there:
-            return Verdict.ALIVE, f"its worker {node} answers on {broker.masked_url}"
+            return Availability.ALIVE, f"its worker {node} answers on {broker.masked_url}"
         back_s = self._brokers.back_s(broker)
         if back_s is not None and back_s < self._wait_after_revived_s:
             return (
-                Verdict.BROKER_AWAY,
+                Availability.BROKER_AWAY,
                 (
                     f"the broker {broker.masked_url} came back {back_s:.0f} s ago, and its workers "
                     f"have {self._wait_after_revived_s:.0f} s to reconnect"
                 ),
             )
-        return Verdict.FREE, "" if broker.kind.has_remote_control else "its worker cannot be asked"
+        return (
+            Availability.FREE,
+            "" if broker.kind.has_remote_control else "its worker cannot be asked",
+        )
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
         """Return whether a worker answers. The holder of the lock polls for all waiting checks."""

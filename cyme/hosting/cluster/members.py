@@ -20,7 +20,7 @@ from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 from cyme.values import replace
 
-#: Many duties list all branches at the same moment. They share a description for this many seconds,
+#: Many loops list all branches at the same moment. They share a description for this many seconds,
 #: unless it changes in more than its age.
 INFO_SHARED_S = 0.05
 

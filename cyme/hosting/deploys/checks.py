@@ -20,7 +20,7 @@ from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, GateRun
 from cyme.features.releases.writer import without_secrets
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.hosting.deploys.facts import ReleaseFacts, WorkerHistory, awaits_gate
-from cyme.hosting.deploys.gate import Gate
+from cyme.hosting.deploys.gate import ReleaseGate
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import (
     App,
@@ -69,7 +69,7 @@ class ReleaseChecks(UseCases):
         context: Context,
         facts: ReleaseFacts,
         code_checker: CodeChecker,
-        gate: Gate,
+        gate: ReleaseGate,
         supervisor: Supervision,
         known_applications: KnownApplications,
     ) -> None:

@@ -28,8 +28,8 @@ from cyme.models.records import (
 from cyme.models.releases.outages import Outages
 from cyme.models.tasks import TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
 from cyme.values import replace
@@ -152,7 +152,7 @@ class ReleaseFacts(UseCases):
                 return f"the gate on {name} waits for {_named(task)}; {command}"
         return ""
 
-    def _long_task(self, instance: str) -> TaskSighting | None:
+    def _long_task(self, instance: str) -> TaskSnapshot | None:
         """Return the oldest task that an instance has run for at least ``LONG_WAIT_S``."""
         long_running = TaskFilter(
             instances=(instance,),
@@ -234,5 +234,5 @@ def _running(name: str, instance: str, runtime_s: float) -> TaskRun:
     return TaskRun(name=name, instance=instance, has_ended=False, runtime_s=max(0.0, runtime_s))
 
 
-def _named(task: FinishingTask | TaskSighting) -> str:
+def _named(task: FinishingTask | TaskSnapshot) -> str:
     return f"the task {task.name} ({task.uuid})"

@@ -60,7 +60,7 @@ BLIND_S_MAX = 300.0
 CONFIRMING_POLLS = 4
 
 
-class Gate(UseCases):
+class ReleaseGate(UseCases):
     def __init__(
         self,
         context: Context,

@@ -16,8 +16,8 @@ from cyme.features.releases.waiting_messages import SEARCH_TIMEOUT_S, WaitingMes
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
 from cyme.models.records import App, Release
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.store.scaling import group_scalings_of
 from cyme.text.words import listed
 from cyme.values import replace
@@ -151,6 +151,6 @@ class References(UseCases):
                 users[limit.task].append("a limit")
         return users
 
-    def _seen(self, app: App, name: str, since: float) -> Sequence[TaskSighting]:
+    def _seen(self, app: App, name: str, since: float) -> Sequence[TaskSnapshot]:
         lately = TaskFilter(apps=(app.name,), names=(name,), since=since)
         return self._task_reports.recent(lately, timeout_s=SEARCH_TIMEOUT_S)

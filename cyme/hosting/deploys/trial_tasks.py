@@ -20,7 +20,7 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
 from cyme.features.releases.rules import errors, pace
 from cyme.features.releases.rules.dropped_events import despite
-from cyme.features.releases.rules.fleet import Fleet
+from cyme.features.releases.rules.fleet import AppInstances
 from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.releases.rules.rollout import WATCHED_MAX
 from cyme.features.releases.rules.task_comparison import Comparison, TrialWork, compare
@@ -52,10 +52,10 @@ from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.missing_periods import Span, within
 from cyme.monitoring.performance import worker_releases
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: Tasks are compared this often, in seconds.
@@ -116,7 +116,7 @@ class TrialTasks(UseCases):
     def forget(self, app: str) -> None:
         self._memories.pop(app, None)
 
-    def compared(self, release: Release, fleet: Fleet) -> Comparison:
+    def compared(self, release: Release, fleet: AppInstances) -> Comparison:
         is_tried = release.state in (ReleaseState.FIRST, ReleaseState.RUNNING)
         if not is_tried or release.kind is ReleaseKind.ROLLBACK:
             return Comparison()
@@ -155,7 +155,9 @@ class TrialTasks(UseCases):
         seen = self._task_reports.recent(just_now, timeout_s=RUNNING_TIMEOUT_S) if instances else []
         return {each.instance for each in seen if each.instance}
 
-    def _count(self, release: Release, fleet: Fleet, tasks: Comparison, memory: _Memory) -> None:
+    def _count(
+        self, release: Release, fleet: AppInstances, tasks: Comparison, memory: _Memory
+    ) -> None:
         """Ask the workers on trial which tasks they have ended, where events show no end.
 
         Celery sends no event for a task that raises ``Ignore``, as ``self.replace`` does. The
@@ -194,7 +196,9 @@ class TrialTasks(UseCases):
             for node, running in active.items()
         }
 
-    def _nodes(self, fleet: Fleet, instances: Container[object]) -> dict[Broker, dict[str, str]]:
+    def _nodes(
+        self, fleet: AppInstances, instances: Container[object]
+    ) -> dict[Broker, dict[str, str]]:
         """Return the names of some instances, by their brokers and their node names."""
         nodes: dict[Broker, dict[str, str]] = {}
         for each in fleet.instances:
@@ -202,7 +206,7 @@ class TrialTasks(UseCases):
                 nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
         return nodes
 
-    def _confirmed(self, fleet: Fleet, tasks: Comparison, memory: _Memory) -> Comparison:
+    def _confirmed(self, fleet: AppInstances, tasks: Comparison, memory: _Memory) -> Comparison:
         """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
         if not tasks.hung:
             return tasks
@@ -220,7 +224,7 @@ class TrialTasks(UseCases):
             memory.known_to_end.add(tasks.hung_task)
         return tasks.confirmed(hangs)
 
-    def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
+    def _compare(self, release: Release, fleet: AppInstances, memory: _Memory) -> Comparison:
         new, old = _instances(release, fleet)
         accounts = self._accounts(release, fleet, new, old)
         if accounts is None:
@@ -244,7 +248,7 @@ class TrialTasks(UseCases):
         return self._with_pace(comparison, release, fleet, work)
 
     def _accounts(
-        self, release: Release, fleet: Fleet, new: set[str], old: set[str]
+        self, release: Release, fleet: AppInstances, new: set[str], old: set[str]
     ) -> list[Account] | None:
         on_trial = releases.on_trial(release)
         groups = {fleet.groups.get(name) for name in on_trial[-WATCHED_MAX:]}
@@ -259,7 +263,7 @@ class TrialTasks(UseCases):
         )
         return accounts and [each for each in accounts if each.name != release.gate]
 
-    def _sides(self, release: Release, fleet: Fleet) -> Sides:
+    def _sides(self, release: Release, fleet: AppInstances) -> Sides:
         outages = (each.broker_back_s for each in fleet.reports.values())
         back_s = min((each for each in outages if each is not None), default=inf)
         return Sides(
@@ -271,14 +275,14 @@ class TrialTasks(UseCases):
             title=release.title,
         )
 
-    def _running(self, release: Release, instances: Collection[str]) -> list[TaskSighting]:
+    def _running(self, release: Release, instances: Collection[str]) -> list[TaskSnapshot]:
         since = release.created_at - EARLIER_S
         wanted = TaskFilter(apps=(release.app,), instances=tuple(sorted(instances)), since=since)
         tasks = running_tasks(self._task_reports, wanted, self._clock.wall())
         return [each for each in tasks if each.name != release.gate]
 
     def _running_on_new(
-        self, release: Release, fleet: Fleet, new: set[str], sides: Sides
+        self, release: Release, fleet: AppInstances, new: set[str], sides: Sides
     ) -> list[TaskRun]:
         since = _successors(fleet, new)
         return [
@@ -287,7 +291,9 @@ class TrialTasks(UseCases):
             if task.instance and task.at >= since[task.instance]
         ]
 
-    def _running_on_old(self, release: Release, fleet: Fleet, old: set[str]) -> list[TaskRun]:
+    def _running_on_old(
+        self, release: Release, fleet: AppInstances, old: set[str]
+    ) -> list[TaskRun]:
         tasks = self._without_ended(fleet, self._running(release, old))
         now = self._clock.wall()
         runs = [run_of(task, task.instance or "", now) for task in tasks]
@@ -296,7 +302,7 @@ class TrialTasks(UseCases):
         return [run for run in runs if not rejected.ran(run.instance, now - run.runtime_s)]
 
     def _with_pace(
-        self, tasks: Comparison, release: Release, fleet: Fleet, work: TrialWork
+        self, tasks: Comparison, release: Release, fleet: AppInstances, work: TrialWork
     ) -> Comparison:
         _, old = _instances(release, fleet)
         up_s = {each.instance: each.up_s for each in _workers_on_trial(release, fleet)}
@@ -307,7 +313,7 @@ class TrialTasks(UseCases):
                 return replace(tasks, lagging=lagging, starved=starved)
         return replace(tasks, lagging=lagging)
 
-    def _starved(self, fleet: Fleet, name: str, busy: set[str]) -> str:
+    def _starved(self, fleet: AppInstances, name: str, busy: set[str]) -> str:
         """Return where the tasks of an idle worker are, if it has left them on another broker."""
         instances = {str(each.name): each for each in fleet.instances}
         own = self._find.broker_of(instances[name])
@@ -321,7 +327,7 @@ class TrialTasks(UseCases):
                 )
         return ""
 
-    def _active(self, release: Release, fleet: Fleet) -> list[TaskRun]:
+    def _active(self, release: Release, fleet: AppInstances) -> list[TaskRun]:
         """Ask the first worker for its tasks, whose events are lost if the event leader died."""
         ask = self._release_facts.active_tasks_here
         for branch, report in fleet.reports.items():
@@ -333,7 +339,9 @@ class TrialTasks(UseCases):
                     return [each for each in active or () if each.name != release.gate]
         return []
 
-    def _without_ended(self, fleet: Fleet, tasks: Sequence[TaskSighting]) -> list[TaskSighting]:
+    def _without_ended(
+        self, fleet: AppInstances, tasks: Sequence[TaskSnapshot]
+    ) -> list[TaskSnapshot]:
         """Drop the tasks that only seem to run, because the event of their end was lost.
 
         They would make hung tasks look normal. The workers are asked directly, so a worker whose
@@ -349,7 +357,7 @@ class TrialTasks(UseCases):
                 ).items():
                     running[names[node]] = {each.uuid for each in active}
 
-        def only_seems_to_run(task: TaskSighting) -> bool:
+        def only_seems_to_run(task: TaskSnapshot) -> bool:
             if task.instance not in running:
                 return False  # its worker did not answer, so the event stands
             return task.uuid not in running[task.instance]
@@ -357,7 +365,7 @@ class TrialTasks(UseCases):
         return [task for task in tasks if not only_seems_to_run(task)]
 
 
-def _instances(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
+def _instances(release: Release, fleet: AppInstances) -> tuple[set[str], set[str]]:
     """Return the instances that run the release, and those that run the earlier code."""
     new = {
         str(each.name)
@@ -369,7 +377,7 @@ def _instances(release: Release, fleet: Fleet) -> tuple[set[str], set[str]]:
     return new, {str(each.name) for each in fleet.instances} - new - tried
 
 
-def _successors(fleet: Fleet, new: set[str]) -> dict[str, float]:
+def _successors(fleet: AppInstances, new: set[str]) -> dict[str, float]:
     """Return from when the tasks of each instance are those of its new worker.
 
     The replaced worker may report its last task while its successor loads.
@@ -382,7 +390,7 @@ def _successors(fleet: Fleet, new: set[str]) -> dict[str, float]:
     }
 
 
-def _workers_on_trial(release: Release, fleet: Fleet) -> list[WorkerProgress]:
+def _workers_on_trial(release: Release, fleet: AppInstances) -> list[WorkerProgress]:
     """Return the progress of the workers that joined the trial last."""
     names = releases.on_trial(release)[-WATCHED_MAX:]
     workers = (each for report in fleet.reports.values() for each in report.workers)

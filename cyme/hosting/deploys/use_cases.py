@@ -12,13 +12,13 @@ from cyme.errors import Conflict
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.listing import ReleaseLists
 from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import CodeCheck, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, CodeCheck
 from cyme.features.releases.rules.rollout import next_step
 from cyme.features.releases.trial_lengths import TrialLengths
 from cyme.features.releases.writer import ReleaseWriter
 from cyme.hosting.deploys.checks import ReleaseChecks
-from cyme.hosting.deploys.duty import ReleaseDriver
 from cyme.hosting.deploys.links import Links
+from cyme.hosting.deploys.loop import ReleaseDriver
 from cyme.hosting.deploys.references import References
 from cyme.hosting.deploys.stand_ins import StandIns
 from cyme.hosting.shipping.shipments import Shipments
@@ -187,7 +187,7 @@ class Releases(UseCases):
         app = self._find.app(app.name)  # the start may have changed it
         if self._has_work(app, release):
             return release
-        nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
+        nobody = AppInstances(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
 
     def _has_work(self, app: App, release: Release) -> bool:
@@ -357,7 +357,7 @@ class Releases(UseCases):
     ) -> Release:
         """Have the driving branch start a release, so that two callers get two numbers."""
         deadline = self._deadlines.after(timeout_s)
-        driver = self._release_driver.duty.in_charge(app.name)
+        driver = self._release_driver.loop.in_charge(app.name)
         left_s = self._deadlines.left_s(deadline)
         release = self._peers.ask(driver, perform, app=app, timeout_s=left_s, **arguments)
         if not arguments["dry_run"]:

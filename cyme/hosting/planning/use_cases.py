@@ -25,7 +25,7 @@ from cyme.hosting.deploys.code_check import BROKER_TIMEOUT_S
 from cyme.hosting.planning import rules
 from cyme.hosting.planning.facts import OtherApps, urls_of
 from cyme.hosting.planning.rules import QueueUse, SharedQueues
-from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.loop import Builder
 from cyme.interpreter import homes
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application

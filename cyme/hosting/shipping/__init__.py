@@ -4,7 +4,7 @@
 2. That branch resolves the dependencies once (``dependencies``, ``resolving``). The archive and the
    resulting lock are a bundle (``cyme.models.bundles``).
 3. A release names the bundle. Every branch that could run the app fetches it (``transfer``) and
-   builds it (``directories``), with or without the release's driver (``duty``).
+   builds it (``directories``), with or without the release's driver (``loop``).
 4. The driver waits for the builds and for the command before the release (``shipments``,
    ``commands``). The release then continues as any other.
 

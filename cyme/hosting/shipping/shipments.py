@@ -8,7 +8,7 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest
 from cyme.features.releases.rules.keeping import could_run
 from cyme.hosting.shipping.commands import ReleaseCommands
-from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.rules import progress
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.parameters import check_command

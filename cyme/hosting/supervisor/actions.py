@@ -40,11 +40,11 @@ from cyme.hosting.supervisor.rules.state import (
     Memory,
     ObservedState,
     PendingEvent,
-    Policy,
     ProcessAction,
     Signal,
     Situation,
     Start,
+    Timeouts,
     WorkerAction,
 )
 from cyme.models import releases
@@ -79,7 +79,7 @@ class ActionRunner:
         brokers: Brokers,
         applications: LoadedApplications,
         builds: Builds,
-        policy: Policy,
+        policy: Timeouts,
     ) -> None:
         self._instances = instances
         self._workers = instances.workers

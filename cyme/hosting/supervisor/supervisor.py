@@ -38,7 +38,7 @@ from cyme.hosting.supervisor.rules.restart_policy import (
     why_restart,
 )
 from cyme.hosting.supervisor.rules.running import trouble_of
-from cyme.hosting.supervisor.rules.state import Policy, Situation
+from cyme.hosting.supervisor.rules.state import Situation, Timeouts
 from cyme.hosting.supervisor.start_slots import may_start
 from cyme.hosting.supervisor.turns import RestartTurns
 from cyme.models.records import Broker, Instance, Record
@@ -93,7 +93,7 @@ class Supervisor:
         turns: RestartTurns,
         applications: LoadedApplications,
         builds: Builds,
-        policy: Policy,
+        policy: Timeouts,
         parallel_starts: int,
         on_status: Callable[[str, InstanceStatus], None],
     ) -> None:

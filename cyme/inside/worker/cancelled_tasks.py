@@ -37,7 +37,7 @@ from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of, workfl
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.held_tasks import HeldRequests, take_from_pool
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.stored_rules import StoredRules, rules_of
 from cyme.inside.worker.termination import Terminations
 from cyme.worker_protocol.cancelled_ids import (
@@ -91,7 +91,7 @@ def install(hooks: Hooks) -> None:
     hooks.on_event(["task-succeeded"], cancellations.on_succeeded)
     hooks.on_event(["task-failed"], cancellations.on_failed)
     hooks.on_event(["task-revoked"], cancellations.on_revoked)
-    hooks.on(Happening.CONSUMING, cancellations.on_connected)
+    hooks.on(LifecycleEvent.CONSUMING, cancellations.on_connected)
     hooks.extend_consumer(DiscardedAtEta)
     hooks.wrap_command("revoke", cancellations.revoke)
     hooks.add_command(OUTCOME_COMMAND, lambda _panel, since_s: cancellations.outcome(since_s))

@@ -20,7 +20,7 @@ from typing import Any
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.life.pipe_reports import LinePipe, PipeReports
 from cyme.worker_protocol import local_channel
 from cyme.worker_protocol.commands import DESTINATION_EVENT
@@ -43,8 +43,8 @@ def install(hooks: Hooks) -> None:
     def start(consumer: Any) -> None:
         reports.start(consumer)  # an error belongs to the addition whose module is in its traceback
 
-    hooks.on(Happening.CONSUMING, start)
-    hooks.on(Happening.CONSUMER_STOPPED, reports.stop)
+    hooks.on(LifecycleEvent.CONSUMING, start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, reports.stop)
     send = _Destinations(app, pipe).send
     # Celery builds its sender for the first task, from the settings of that moment.
     if "send_task_message" in vars(app.amqp):

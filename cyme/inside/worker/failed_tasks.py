@@ -35,7 +35,7 @@ from kombu.utils.json import dumps
 from cyme.inside.worker.announcement import attached_app
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.outbox.backlog import Backlog, Item, new_item
 from cyme.inside.worker.outbox.copies import (
     COPIES_BYTES_MAX,

@@ -38,7 +38,7 @@ from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.passing_on import is_passed_on, pass_on_waiting, waiting_requests
 from cyme.inside.worker.rabbitmq import give_back
@@ -59,14 +59,14 @@ def install(hooks: Hooks) -> None:
         hooks.wrap(Request, "cancel", partial(_cancel, hooks.life))
         hooks.wrap(Request, "acknowledge", _acknowledge_unless_killed)
         hooks.on_event(["task-succeeded"], _has_succeeded)
-    hooks.on(Happening.STOPPING, give_back_waiting)
-    hooks.on(Happening.DRAINING, partial(release_files, hooks.life))
+    hooks.on(LifecycleEvent.STOPPING, give_back_waiting)
+    hooks.on(LifecycleEvent.DRAINING, partial(release_files, hooks.life))
     # Celery does not list the work of an own Strategy, so the report would deny that there is any.
     can_report = not hooks.is_solo and not any(map(has_own_strategy, hooks.app.tasks.values()))
     if has_branch() and can_report:
-        hooks.on(Happening.STARTED, partial(_start_stand_in, hooks.life))
-        hooks.on(Happening.SILENT, partial(release_files, hooks.life))
-        hooks.on(Happening.SILENT, give_back_to_rabbitmq)
+        hooks.on(LifecycleEvent.STARTED, partial(_start_stand_in, hooks.life))
+        hooks.on(LifecycleEvent.SILENT, partial(release_files, hooks.life))
+        hooks.on(LifecycleEvent.SILENT, give_back_to_rabbitmq)
 
 
 def _start_stand_in(life: Life, worker: Any) -> None:
@@ -85,7 +85,7 @@ def stand_in(life: Life, worker: Any) -> None:
         sleep(MARK_PERIOD_S)
     sleep(REACTION_S)
     if not (life.is_stopping or life.is_forked):  # a greenlet outlives a fork
-        life.announce(Happening.SILENT, worker)
+        life.announce(LifecycleEvent.SILENT, worker)
 
 
 def give_back_to_rabbitmq(worker: Any) -> None:

@@ -13,7 +13,7 @@ from celery.worker import state
 
 from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.running_jobs import take_back, unsent_job
 from cyme.inside.worker.strategy_tasks import HandedReport, StrategyTasks
 from cyme.inside.worker.termination import can_terminate
@@ -37,7 +37,7 @@ class HeldRequests:
 
     def install(self, hooks: Hooks) -> None:
         """Follow the requests of the worker that is starting, and answer the command."""
-        hooks.on(Happening.CONSUMING, self.on_connected)
+        hooks.on(LifecycleEvent.CONSUMING, self.on_connected)
         hooks.connect(signals.task_received, self._on_received)
         hooks.add_step("worker", HandedReport, tasks=self.of_strategies)
         hooks.add_command(HELD_COMMAND, lambda _panel: self._described())

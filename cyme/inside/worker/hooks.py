@@ -11,7 +11,7 @@ before start        the pool is about to start a task (``gate``)
 event sent          a request sends an event, also in a worker that has events turned off;
                     ``task-received`` only if they are on
 task failed         a request has an exception, also for a retry
-happening           the worker starts, forks, connects or stops (``life``)
+lifecycle event     the worker starts, forks, connects or stops (``life``)
 ==================  ===============================================================================
 """
 
@@ -26,7 +26,7 @@ from weakref import ref
 
 from cyme.inside.worker.gate import Gate, GatedPool
 from cyme.inside.worker.life import steps
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 
 _RECEIVED = "task-received"
 _SOLO = "celery.concurrency.solo"
@@ -121,10 +121,10 @@ class Hooks:
 
     # Points
 
-    def on(self, happening: Happening, subscriber: Callable[..., object]) -> None:
-        """Call a subscriber with the argument that the happening names."""
+    def on(self, event: LifecycleEvent, subscriber: Callable[..., object]) -> None:
+        """Call a subscriber with the argument that the event names."""
         signals = look_up(_PROCESS_INIT), look_up(_SHUTTING_DOWN)
-        subscribers = self.life.subscribers[happening]
+        subscribers = self.life.subscribers[event]
         self._changes.append(partial(self._observe_life, *signals))
         self._changes.append(partial(subscribers.append, subscriber))
         self._undos.append(partial(subscribers.remove, subscriber))

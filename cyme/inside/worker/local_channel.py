@@ -32,7 +32,7 @@ from kombu.message import Message
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.spool import EventSpool
 from cyme.inside.worker.sqs import channel as sqs
@@ -63,8 +63,8 @@ def install(hooks: Hooks) -> None:
     hooks.after(partial(setattr, EventDispatcher, "DISABLED_TRANSPORTS", frozenset()))
     is_connected = sqs.install(hooks) if driver == "sqs" else _Reads(hooks, transport).are_prompt
     control = LocalControl(is_connected)
-    hooks.on(Happening.CONSUMING, control.start)
-    hooks.on(Happening.CONSUMER_STOPPED, control.stop)
+    hooks.on(LifecycleEvent.CONSUMING, control.start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, control.stop)
     hooks.add_command(RUN_COMMAND, _run)
 
 

@@ -18,7 +18,7 @@ from celery.utils.saferepr import saferepr
 from celery.worker.state import SOFTWARE_INFO
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.life.pipe_reports import LinePipe, PipeReports
 from cyme.worker_protocol.arguments import DEEP_UNTIL_FIELD
 from cyme.worker_protocol.commands import OWN_STATE_EVENT
@@ -35,8 +35,8 @@ def install(hooks: Hooks) -> None:
     def start(consumer: Any) -> None:
         reports.start(consumer)  # an error belongs to the addition whose module is in its traceback
 
-    hooks.on(Happening.CONSUMING, start)
-    hooks.on(Happening.CONSUMER_STOPPED, reports.stop)
+    hooks.on(LifecycleEvent.CONSUMING, start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, reports.stop)
     hooks.wrap(Task, "update_state", partial(_update_state, pipe))
 
 

@@ -10,7 +10,7 @@ import logging
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.stored_rules import RULES_POLL_S, StoredRules, rules_of
 from cyme.worker_protocol.commands import PAUSED_KEY
@@ -23,8 +23,8 @@ def install(hooks: Hooks) -> None:
     if rules is None:
         return
     paused = PausedQueues(rules)
-    hooks.on(Happening.CONSUMING, paused.start)
-    hooks.on(Happening.CONSUMER_STOPPED, paused.stop)
+    hooks.on(LifecycleEvent.CONSUMING, paused.start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, paused.stop)
     hooks.extend_consumer(_Pausing, cyme_paused=paused)
     hooks.wrap_command("active_queues", paused.list_with_active)
     hooks.after(lambda: rules.on_pauses.append(paused.wake))

@@ -28,7 +28,7 @@ from celery.worker import state
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks, class_of, look_up
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.
@@ -44,8 +44,8 @@ def install(hooks: Hooks) -> None:
     if worker.prefetch_multiplier:  # 0 sets no limit
         hooks.extend_consumer(FullPrefetch)
         check = PrefetchCheck()
-        hooks.on(Happening.CONSUMING, check.start)
-        hooks.on(Happening.CONSUMER_STOPPED, check.stop)
+        hooks.on(LifecycleEvent.CONSUMING, check.start)
+        hooks.on(LifecycleEvent.CONSUMER_STOPPED, check.stop)
     is_own = class_of(worker.autoscaler_cls) is not look_up("celery.worker.autoscale:Autoscaler")
     if not is_green:
         hooks.extend_autoscaler(Admission, gates=hooks.points.gates, keeps_to_limit=not is_own)

@@ -23,7 +23,7 @@ from celery.worker.state import active_requests
 
 from cyme.inside.other_user import has_branch
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.worker_protocol.commands import STACK_COMMAND
 
 #: A process has this long to begin its dump, which has ended after this pause, in seconds.
@@ -44,7 +44,7 @@ def install(hooks: Hooks) -> None:
         hooks.add_command(STACK_COMMAND, stack_of)
     else:
         dumps = _Dumps()
-        hooks.on(Happening.FORKED, dumps.prepare_process)
+        hooks.on(LifecycleEvent.FORKED, dumps.prepare_process)
         hooks.add_command(STACK_COMMAND, dumps.stack_of)
 
 

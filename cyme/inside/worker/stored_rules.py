@@ -23,7 +23,7 @@ from celery.worker import state
 from cyme.inside.private_connections import connect, drop, new_connection
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.additions import APP_VARIABLE, RULES_ADDITION, missing_permission
 from cyme.worker_protocol.limits.definitions import Limits
@@ -67,7 +67,7 @@ def install(hooks: Hooks) -> None:
         if connection.get_transport_cls().driver_type not in BROKER_KINDS:
             return
     rules = StoredRules(hooks.app, os.environ.get(APP_VARIABLE) or DEFAULT_APP, hooks.points)
-    hooks.on(Happening.CONNECTED, lambda _connection: rules.await_current())
+    hooks.on(LifecycleEvent.CONNECTED, lambda _connection: rules.await_current())
     hooks.after(lambda: vars(hooks.worker).update(cyme_rules=rules))
 
 

@@ -1,4 +1,4 @@
-"""The declaration of a field of a task. ``TaskSighting`` has one for each of its fields.
+"""The declaration of a field of a task. ``TaskSnapshot`` has one for each of its fields.
 
 A declaration gives the field's column in the history, its place in the replies of the API, and its
 filter. A field is private, and in no row, unless its declaration says otherwise.

@@ -64,7 +64,7 @@ NO_PAST: Final = Past()
 
 # It is in no reference cycle, and the garbage collector would visit thousands of them each second.
 class TaskRecord(Struct, gc=False):
-    """Only this module sets its fields. Most are those of ``TaskSighting``.
+    """Only this module sets its fields. Most are those of ``TaskSnapshot``.
 
     Branches hand records over by the names of these fields.
 

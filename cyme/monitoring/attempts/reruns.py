@@ -18,7 +18,7 @@ from enum import Enum, auto
 from typing import Final
 
 from cyme.monitoring.attempts.attempt import Attempt, Cause
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.worker_protocol.cancelled_ids import is_reusable
 
 #: The event of a failure, its row and its kept message have times within this many seconds.
@@ -36,7 +36,7 @@ class Standing(Enum):
     UNSURE = auto()
 
 
-def operators_note(uuid: str, task: TaskSighting | None, kept_at: float | None, by: str) -> Attempt:
+def operators_note(uuid: str, task: TaskSnapshot | None, kept_at: float | None, by: str) -> Attempt:
     """Return the unconfirmed note of a failure. ``kept_at`` is the time of its kept message."""
     failure = task if task is not None and task.state in UNDONE else None
     # Equal times stand for a note without a kept message.
@@ -72,21 +72,21 @@ def latest_versions(records: Iterable[Attempt]) -> list[Attempt]:
 
 
 def note_on(
-    notes: Iterable[Attempt], task: TaskSighting | None, kept_at: float | None = None
+    notes: Iterable[Attempt], task: TaskSnapshot | None, kept_at: float | None = None
 ) -> Attempt | None:
     """Return the note about a kept message, or else about the latest failure of a task."""
     own = (each for each in notes if each.next_cause and _is_about(each, task, kept_at))
     return max(own, key=lambda each: each.next_at or 0.0, default=None)
 
 
-def is_closed(notes: Iterable[Attempt], task: TaskSighting) -> bool:
+def is_closed(notes: Iterable[Attempt], task: TaskSnapshot) -> bool:
     """Return whether the latest failure of a task is known to have been run again."""
     note = note_on(notes, task)
     return note is not None and not note.is_unconfirmed
 
 
 def standing_of(
-    note: Attempt | None, successor: TaskSighting | None, *, is_kept: bool, is_atomic: bool
+    note: Attempt | None, successor: TaskSnapshot | None, *, is_kept: bool, is_atomic: bool
 ) -> Standing:
     """Return whether the task of a note was sent.
 
@@ -108,7 +108,7 @@ def standing_of(
     return Standing.OPEN if is_atomic else Standing.UNSURE
 
 
-def _is_about(note: Attempt, task: TaskSighting | None, kept_at: float | None) -> bool:
+def _is_about(note: Attempt, task: TaskSnapshot | None, kept_at: float | None) -> bool:
     if note.next_uuid and not is_reusable(note.uuid):
         return True  # a further failure comes from a second delivery of the same message
     if kept_at is not None and note.is_of_message:

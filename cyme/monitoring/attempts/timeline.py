@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Final
 
 from cyme.monitoring.attempts.attempt import Attempt, Cause
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import field_names, replace
 
 #: The row of a task has its times to within this many seconds.
@@ -39,7 +39,7 @@ _ENDED: Final = _FAILED | {"SUCCESS", "REVOKED", _RETRY}
 _FIELDS: Final = field_names(Attempt)
 
 
-def timeline(task: TaskSighting, records: Iterable[Attempt]) -> list[Attempt]:
+def timeline(task: TaskSnapshot, records: Iterable[Attempt]) -> list[Attempt]:
     """Return the attempts of a task, the first one first."""
     own = [each for each in records if _is_of(task, each)]
     notes = [each for each in own if each.is_operators_note and not each.is_unconfirmed]
@@ -53,7 +53,7 @@ def timeline(task: TaskSighting, records: Iterable[Attempt]) -> list[Attempt]:
     return _with_causes(attempts, is_broadcast=task.is_broadcast)
 
 
-def attempts_in(task: TaskSighting) -> Iterator[Attempt]:
+def attempts_in(task: TaskSnapshot) -> Iterator[Attempt]:
     """Yield what a task's row says: the times of its earlier attempts, and its latest one."""
     # Times alone do not tell the copies of a broadcast apart, and each has a record.
     for _, started_at, ended_at, state in () if task.is_broadcast else task.tries:
@@ -80,7 +80,7 @@ def attempts_in(task: TaskSighting) -> Iterator[Attempt]:
         )
 
 
-def _is_of(task: TaskSighting, record: Attempt) -> bool:
+def _is_of(task: TaskSnapshot, record: Attempt) -> bool:
     """Senders choose ids, so a task of another app may have had the same."""
     return record.is_operators_note or record.app == task.app or record.worker == task.worker
 

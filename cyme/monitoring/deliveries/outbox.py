@@ -43,7 +43,7 @@ class _Delivery(Struct, eq=False):
     attempts: int = 0
 
 
-class Outbox(PeriodicTask):
+class DeliveryQueue(PeriodicTask):
     """Delivers to one target, one request at a time.
 
     Args:
@@ -79,7 +79,7 @@ class Outbox(PeriodicTask):
         if not self._waiting:
             self.error = ""
 
-    def hand_over(self, successor: Outbox | None) -> None:
+    def hand_over(self, successor: DeliveryQueue | None) -> None:
         """Stop at once, and give the waiting requests to another outbox, if there is one."""
         super().stop(ATTEMPT_S_MAX)
         while successor is not None and self._waiting:

@@ -24,8 +24,8 @@ batch
     One write to a volume, which is one transaction.
 mark
     The version of a volume. Each batch leads from one mark to the next.
-sighting
-    A task as its events have shown it so far (``TaskSighting``). A row stores the latest one.
+snapshot
+    A task as its events have shown it so far (``TaskSnapshot``). A row stores the latest one.
 position
     The key of a row. It consists of the time of the task's last event and a hash of its id.
 labels

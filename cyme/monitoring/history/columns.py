@@ -13,9 +13,9 @@ from msgspec.structs import astuple
 from cyme.models.task_events import Try, location_in
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Field, Kind
+from cyme.monitoring.attempts.snapshot import FIELDS, VALUES, TaskSnapshot
 from cyme.monitoring.performance.runs import RUN_S_MAX
 from cyme.monitoring.positions import moment_at
-from cyme.monitoring.vitals import FIELDS, VALUES, TaskSighting
 
 _HASH_BYTES: Final = 8
 
@@ -99,13 +99,13 @@ def selected(name: str) -> str:
 # --- writing ------------------------------------------------------------------------------------
 
 
-def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, Sequence[Any]]:
+def columns_of(tasks: Sequence[TaskSnapshot]) -> dict[str, Sequence[Any]]:
     """Return the values of ``tasks`` by column, without the columns that have only nulls.
 
     Each null takes time in a statement, and most tasks have few of the fields.
     """
     all_values = zip(*map(astuple, tasks), strict=True)
-    by_field = dict(zip(TaskSighting.__struct_fields__, all_values, strict=False))
+    by_field = dict(zip(TaskSnapshot.__struct_fields__, all_values, strict=False))
     columns = {}
     for name, declaration in _IN_TASKS.items():
         values = by_field.get(name, ())
@@ -120,7 +120,7 @@ def columns_of(tasks: Sequence[TaskSighting]) -> dict[str, Sequence[Any]]:
 
 
 def _written(
-    declaration: Field, values: Sequence[Any], tasks: Sequence[TaskSighting]
+    declaration: Field, values: Sequence[Any], tasks: Sequence[TaskSnapshot]
 ) -> Sequence[Any]:
     if declaration.kind is Kind.MOMENT:
         pairs = zip(tasks, values, strict=True)
@@ -137,7 +137,7 @@ DUE: Final = "(SELECT due FROM due_times WHERE task = tasks.position)"
 _LISTED: Final = [name for name, it in _STORED.items() if not it.is_for_lookups] + ["traceback"]
 _DETAILED: Final = [name for name in _STORED if name not in _LISTED]
 
-#: The columns of a task as ``sighting`` reads them; ``DETAILS`` follow for a single task.
+#: The columns of a task as ``snapshot`` reads them; ``DETAILS`` follow for a single task.
 COLUMNS: Final = ", ".join(["tasks.position", DUE, *map(selected, _LISTED)])
 DETAILS: Final = ", ".join(map(selected, _DETAILED))
 
@@ -149,14 +149,14 @@ BRIEF_COLUMNS: Final = ", ".join(["tasks.position", DUE, *_BRIEF])
 _READ: Final = ("due_at", *_LISTED, *_DETAILED)
 
 #: It has the value that a field gets from a null or an empty text.
-_BLANK: Final = TaskSighting(uuid="")
+_BLANK: Final = TaskSnapshot(uuid="")
 
 
-def sighting(row: Sequence[Any]) -> TaskSighting:
-    return sightings([row])[0]
+def snapshot(row: Sequence[Any]) -> TaskSnapshot:
+    return snapshots([row])[0]
 
 
-def sightings(rows: Sequence[Sequence[Any]]) -> list[TaskSighting]:
+def snapshots(rows: Sequence[Sequence[Any]]) -> list[TaskSnapshot]:
     """Return the tasks of rows of ``COLUMNS``, with or without ``DETAILS``.
 
     It works column by column, so the fields that no task has cost next to nothing.
@@ -180,7 +180,7 @@ def sightings(rows: Sequence[Sequence[Any]]) -> list[TaskSighting]:
     if len(stored) < len(_READ):
         fields.pop("traceback", None)
     by_task = zip(*fields.values(), strict=True)
-    return [TaskSighting(**dict(zip(fields, each))) for each in by_task]  # noqa: B905 - it is slow
+    return [TaskSnapshot(**dict(zip(fields, each))) for each in by_task]  # noqa: B905 - it is slow
 
 
 def _read(name: str, values: Sequence[Any], times: Sequence[float]) -> Sequence[Any]:

@@ -16,7 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from cyme.models.task_events import WAITS, cause_in, location_in
-from cyme.monitoring.history.columns import COLUMNS, sighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
+from cyme.monitoring.history.columns import COLUMNS, snapshot
 from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.schema import IS_RETRIED
 from cyme.monitoring.history.search import conditions_of
@@ -30,7 +31,6 @@ from cyme.monitoring.listing.filters import (
 )
 from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import first_position, moment_at, position_of
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: A column of the latest attempt of a task that has asked for a retry with an exception.
@@ -82,7 +82,7 @@ def count(path: Path, wanted: TaskFilter, timeout_s: float) -> TaskCount:
     return TaskCount(found, is_exact=found < COUNTED_MAX)
 
 
-def _matching(db: sqlite3.Connection, wanted: TaskFilter) -> Iterator[TaskSighting]:
+def _matching(db: sqlite3.Connection, wanted: TaskFilter) -> Iterator[TaskSnapshot]:
     fits, values = conditions_of(db, replace(wanted, states=("SUCCESS",), text=None))
     first, until = bounds_of(wanted)
     # The position of an attempt has no part of an id, so it is compared by whole milliseconds.
@@ -94,23 +94,23 @@ def _matching(db: sqlite3.Connection, wanted: TaskFilter) -> Iterator[TaskSighti
     return filter(matches, merge(retried, sent_again, key=_position, reverse=True))
 
 
-def _retried(rows: sqlite3.Cursor) -> Iterator[TaskSighting]:
+def _retried(rows: sqlite3.Cursor) -> Iterator[TaskSnapshot]:
     for exception, traceback, *row in rows:
-        task = sighting(row)
+        task = snapshot(row)
         place = location_in(cause_in(traceback or ""), task.name) or None
         yield replace(task, exception=exception, place=place)
 
 
-def _sent_again(rows: sqlite3.Cursor) -> Iterator[TaskSighting]:
+def _sent_again(rows: sqlite3.Cursor) -> Iterator[TaskSnapshot]:
     for position, of_one_moment in groupby(rows, itemgetter(0)):
         tasks = []
         for _, exception, traceback, *row in of_one_moment:
-            task = sighting(row)
+            task = snapshot(row)
             place = location_in(traceback or "", task.name) or None
             at = moment_at(position)
             tasks.append(replace(task, at=at, exception=exception, place=place))
         yield from sorted(tasks, key=_position, reverse=True)
 
 
-def _position(task: TaskSighting) -> int:
+def _position(task: TaskSnapshot) -> int:
     return position_of(task.at, task.uuid)

@@ -19,7 +19,7 @@ _IN_UUIDS: Final = frozenset("0123456789abcdef-")
 
 _SEARCHED: Final = ("kwargs", "args", "result", "name", "worker", "state", "own_state")
 
-#: These repeat the arithmetic of ``columns.sighting``, so that equal times stay equal.
+#: These repeat the arithmetic of ``columns.snapshot``, so that equal times stay equal.
 _MOMENT: Final = f"coalesce((position >> {ID_BITS}) / 1000.0 - {{}} / 1000.0, 0)"
 
 _SORT_KEYS: Final = {

@@ -33,6 +33,7 @@ from cyme.models.clock import Clock, ExpiryClock
 from cyme.models.latest import Latest
 from cyme.models.task_events import SENT, SUCCEEDED, TaskEvent
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import (
     schema,
 )
@@ -44,7 +45,7 @@ from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.missing_periods import IN_FLIGHT_S, Drops, Reason, Span
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.vitals import QueueVitals
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)
@@ -91,7 +92,7 @@ class TaskHistory:
     """Records the outcome of each task. ``HistoryQueries`` searches the records.
 
     Attributes:
-        sighting: Converts a task to a ``TaskSighting`` with its instance and its app.
+        snapshot: Converts a task to a ``TaskSnapshot`` with its instance and its app.
         listening: Returns a span until now for each broker that this branch listens to.
         answered: Returns the ids of the copies for which this branch answers.
         is_well: Whether all tasks are in the file except those that are ``unwritten``.
@@ -103,7 +104,7 @@ class TaskHistory:
         writer: HistoryWriter | None,
         *,
         clock: Clock,
-        sighting: Callable[[SeenTask], TaskSighting],
+        snapshot: Callable[[SeenTask], TaskSnapshot],
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
         branch: str = "",
         listening: Callable[[], Sequence[Span]] = tuple,
@@ -112,7 +113,7 @@ class TaskHistory:
         self.writer = writer
         self.clock = clock
         self.expiry = ExpiryClock(clock, writer.kept_s if writer else 0.0)
-        self.sighting = sighting
+        self.snapshot = snapshot
         self.queues = queues
         self.branch = branch
         self.listening = listening
@@ -197,7 +198,7 @@ class TaskHistory:
             return
         if event is not None and not task.is_joined:
             for attempt in task.changed_attempts(event):
-                self.note_attempt(replace(attempt, app=self.sighting(task).app))
+                self.note_attempt(replace(attempt, app=self.snapshot(task).app))
         if task.is_unlisted:
             if event is not None and event.kind in {SENT, SUCCEEDED}:
                 return
@@ -372,8 +373,8 @@ class TaskHistory:
         since = min(times, default=batch.now) - IN_FLIGHT_S
         self.note_loss(Span(since, batch.now, Reason.WRITE_REFUSED.value))
 
-    def _rows(self, waiting: Iterable[_Unwritten]) -> list[TaskSighting]:
-        return [each.task.with_details(self.sighting(each.task)) for each in waiting]
+    def _rows(self, waiting: Iterable[_Unwritten]) -> list[TaskSnapshot]:
+        return [each.task.with_details(self.snapshot(each.task)) for each in waiting]
 
     # --- reading --------------------------------------------------------------------------------
 
@@ -385,7 +386,7 @@ class TaskHistory:
         waiting = self._unwritten.get(uuid)
         return None if waiting is None else waiting.task
 
-    def unwritten_rows(self, uuids: Iterable[str]) -> list[TaskSighting]:
+    def unwritten_rows(self, uuids: Iterable[str]) -> list[TaskSnapshot]:
         """Return the rows that wait to be written for some tasks."""
         return self._rows(self._unwritten[uuid] for uuid in uuids if uuid in self._unwritten)
 

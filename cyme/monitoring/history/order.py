@@ -8,13 +8,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from cyme.monitoring.history.columns import COLUMNS, sightings
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
+from cyme.monitoring.history.columns import COLUMNS, snapshots
 from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.search import conditions_of
 from cyme.monitoring.listing.filters import TaskFilter, bounds_of
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.positions import ID_BITS
-from cyme.monitoring.vitals import TaskSighting
 
 #: SQLite leaves a LEFT JOIN out if no condition needs it.
 _FROM: Final = "FROM tasks LEFT JOIN labels ON labels.id = tasks.labels"
@@ -33,7 +33,7 @@ _BEYOND_ANY_US: Final = 1 << 62
 
 def first(
     path: Path, wanted: TaskFilter, order: TaskOrder, limit: int, timeout_s: float
-) -> list[TaskSighting]:
+) -> list[TaskSnapshot]:
     """Return the first matching tasks of an order, unsorted. Raises like any search."""
     direction = "DESC" if order.is_descending else "ASC"
     by = f"{_RUN_US} {direction}, position DESC" if order.by_runtime else f"position {direction}"
@@ -52,4 +52,4 @@ def first(
             f" ORDER BY {by} LIMIT :limit"
         )
         query = f"SELECT {COLUMNS} {_FROM} WHERE position IN ({positions})"
-        return sightings(db.execute(query, values | given).fetchall())
+        return snapshots(db.execute(query, values | given).fetchall())

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgspec
 
-from cyme.monitoring.history.columns import COLUMNS, sightings
+from cyme.monitoring.history.columns import COLUMNS, snapshots
 from cyme.monitoring.history.connections import reading
 from cyme.monitoring.history.rows import execute
 from cyme.monitoring.performance import spans
@@ -166,7 +166,7 @@ def _count_earlier(db: sqlite3.Connection, now: float) -> bool:
     if row is None:
         return False
     rows = db.execute(_EARLIER_TASKS, row).fetchall()
-    ended = (each for each in sightings(rows) if each.state in {"SUCCESS", "FAILURE"})
+    ended = (each for each in snapshots(rows) if each.state in {"SUCCESS", "FAILURE"})
     _add_runs(db, (earlier_run(each) for each in ended if each.name), now)
     db.execute("DELETE FROM uncounted")
     if len(rows) == EARLIER_MAX:

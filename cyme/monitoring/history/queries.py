@@ -15,6 +15,7 @@ from cyme.errors import Unavailable
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.attempt import Attempt
 from cyme.monitoring.attempts.reruns import latest_versions
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import (
     attempts,
     charts,
@@ -37,7 +38,6 @@ from cyme.monitoring.performance.summaries import Summary, Totals
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Leads, Tally, Ties, WorkflowTask
 
 #: A reader gets at most this many records of a task that are not written yet.
@@ -68,7 +68,7 @@ class HistoryQueries:
 
     def first(
         self, wanted: TaskFilter, by: TaskOrder, limit: int, *, timeout_s: float
-    ) -> list[TaskSighting]:
+    ) -> list[TaskSnapshot]:
         """Return the first written tasks of an order. Raises ``Unavailable`` like ``tied``."""
         parts = self._read_whole(order.first, wanted, by, limit, timeout_s=timeout_s)
         return by.first(limit, chain(*parts))
@@ -110,11 +110,11 @@ class HistoryQueries:
             totals = [total + count for total, count in zip(totals, part, strict=True)]
         return totals
 
-    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSnapshot]:
         """Return the full records of tasks, including those that are not written yet."""
         return list(latest_by_id(self.rows(uuids, timeout_s=timeout_s)).values())
 
-    def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+    def rows(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSnapshot]:
         """Return the records of tasks as they are. Several volumes may have one of a task.
 
         Raises:

@@ -18,6 +18,7 @@ from itertools import chain, compress
 from operator import attrgetter
 from typing import Any, Final
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
 from cyme.monitoring.history.columns import (
     COLUMNS,
@@ -25,14 +26,13 @@ from cyme.monitoring.history.columns import (
     columns_of,
     ms_before,
     packed_id,
-    sighting,
+    snapshot,
     text_id,
 )
 from cyme.monitoring.history.words import indexed_text
 from cyme.monitoring.listing.merging import completed, is_outdated, lacks_beginning
 from cyme.monitoring.performance.runs import Run
 from cyme.monitoring.positions import ID_BITS, first_position, moment_at, position_of
-from cyme.monitoring.vitals import TaskSighting
 from cyme.runtime.sqlite_library import PARAMETERS_MAX
 from cyme.values import replace
 
@@ -99,7 +99,7 @@ WHERE state NOT IN ('SUCCESS', 'FAILURE')
 """
 
 
-def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> dict[int, str]:
+def write(db: sqlite3.Connection, tasks: Sequence[TaskSnapshot]) -> dict[int, str]:
     """Write tasks, and return the texts that the index of words must get, by their positions."""
     begun = _with_open_rows(db, tasks)
     joined = (_with_known(db, task, has_open_row=task.uuid in begun) for task in tasks)
@@ -111,7 +111,7 @@ def write(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> dict[int, st
 
 
 def insert(
-    db: sqlite3.Connection, whole: Sequence[TaskSighting], texts: Sequence[str] = ()
+    db: sqlite3.Connection, whole: Sequence[TaskSnapshot], texts: Sequence[str] = ()
 ) -> tuple[list[int], list[int]]:
     """Store rows as they are, and return their positions and those that are not counted yet.
 
@@ -133,7 +133,7 @@ def insert(
     return positions, uncounted
 
 
-def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:
+def _texts_of(tasks: Sequence[TaskSnapshot]) -> list[tuple[str | None, float]]:
     texts = []
     for task in tasks:
         if task.exception or task.traceback or task.url:
@@ -144,7 +144,7 @@ def _texts_of(tasks: Sequence[TaskSighting]) -> list[tuple[str | None, float]]:
 
 
 def _write_due_times(
-    db: sqlite3.Connection, positions: Sequence[int], tasks: Sequence[TaskSighting]
+    db: sqlite3.Connection, positions: Sequence[int], tasks: Sequence[TaskSnapshot]
 ) -> None:
     due = []
     for position, task in zip(positions, tasks, strict=True):
@@ -159,10 +159,10 @@ def write_texts(db: sqlite3.Connection, texts: Iterable[tuple[str | None, float]
     execute(db, _INSERT_TEXTS, [(text_id(text), text, day) for text, day in distinct])
 
 
-def known(db: sqlite3.Connection, uuid: str) -> TaskSighting | None:
+def known(db: sqlite3.Connection, uuid: str) -> TaskSnapshot | None:
     """Return a task as its row has it."""
     row = db.execute(_KNOWN, (packed_id(uuid),)).fetchone()
-    return None if row is None else sighting(row)
+    return None if row is None else snapshot(row)
 
 
 def remove(db: sqlite3.Connection, uuids: Sequence[str]) -> None:
@@ -264,7 +264,7 @@ def catch_up(db: sqlite3.Connection) -> None:
         db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
 
 
-def _with_open_rows(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> set[str]:
+def _with_open_rows(db: sqlite3.Connection, tasks: Sequence[TaskSnapshot]) -> set[str]:
     """Return the ids of the tasks that lack their sending, and have unfinished rows."""
     # In the order of the index, each of its pages is read once.
     uuids = sorted([task.uuid for task in tasks if task.sent_at is None])
@@ -275,8 +275,8 @@ def _with_open_rows(db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> se
 
 
 def _with_known(
-    db: sqlite3.Connection, task: TaskSighting, *, has_open_row: bool
-) -> TaskSighting | None:
+    db: sqlite3.Connection, task: TaskSnapshot, *, has_open_row: bool
+) -> TaskSnapshot | None:
     """Fill the missing fields of a task from its earlier row; None if that row is to stay."""
     lacks_traceback = task.exception and not task.traceback
     is_partial = has_open_row or lacks_traceback or lacks_beginning(task) or task.state == "RETRY"

@@ -15,9 +15,9 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
+from cyme.monitoring.attempts.snapshot import FIELDS
 from cyme.monitoring.history.columns import TYPES, UNDER_WAY, id_text, packed_id, tries_in
 from cyme.monitoring.positions import moment_at
-from cyme.monitoring.vitals import FIELDS
 from cyme.monitoring.workflows import WorkflowTask
 
 logger = logging.getLogger(__name__)

@@ -17,6 +17,7 @@ from typing import Final
 
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Kind
+from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
 from cyme.monitoring.history import hints, schema, words
 from cyme.monitoring.history.columns import (
     BRIEF_COLUMNS,
@@ -24,7 +25,7 @@ from cyme.monitoring.history.columns import (
     DETAILS,
     packed_id,
     selected,
-    sightings,
+    snapshots,
 )
 from cyme.monitoring.history.connections import limit_time, reading
 from cyme.monitoring.history.text_conditions import (
@@ -51,7 +52,6 @@ from cyme.monitoring.listing.filters import (
 from cyme.monitoring.listing.merging import Matches
 from cyme.monitoring.positions import ID_BITS, moment_at
 from cyme.monitoring.values.matching import has_part
-from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.values import replace
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
@@ -92,16 +92,16 @@ _HAS_EITHER_NAME: Final = (
 _TEXTS_PART: Final = 0.7
 
 
-def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
+def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSnapshot]:
     """Return the full records of tasks. Raises the same errors as ``search``."""
     query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid IN ({schema.LISTED_IDS})"
     with reading(path, timeout_s) as db:
-        return sightings(db.execute(query, schema.listed_ids(uuids)).fetchall())
+        return snapshots(db.execute(query, schema.listed_ids(uuids)).fetchall())
 
 
 def find_with_oldest(
     path: Path, uuids: Sequence[str], timeout_s: float
-) -> tuple[list[TaskSighting], float]:
+) -> tuple[list[TaskSnapshot], float]:
     """Return the result of ``find`` and the time of the oldest task, or infinity for no tasks."""
     tasks = find(path, uuids, timeout_s / 2)
     with reading(path, timeout_s / 2) as db:
@@ -131,7 +131,7 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
             " ORDER BY position DESC",
             (json.dumps(positions),),
         ).fetchall()
-        return Matches(sightings(rows), is_late=not is_in_time)
+        return Matches(snapshots(rows), is_late=not is_in_time)
 
 
 def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:

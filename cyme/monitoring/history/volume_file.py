@@ -20,6 +20,7 @@ import msgspec
 
 from cyme.formats.compressed import inflated
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import attempts, rows, schema
 from cyme.monitoring.history.bounds import SPANS_MAX
 from cyme.monitoring.history.connections import reading
@@ -27,7 +28,7 @@ from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.monitoring.history.writer import HistoryWriter, check_room
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run
-from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.vitals import QueueVitals
 
 #: A copy refuses a batch that unpacks to more, and then receives the whole file.
 BATCH_BYTES_MAX = 128 * 1024 * 1024
@@ -45,7 +46,7 @@ class Batch(msgspec.Struct, kw_only=True):
     """
 
     now: float
-    tasks: Sequence[TaskSighting] = ()
+    tasks: Sequence[TaskSnapshot] = ()
     queues: Sequence[QueueVitals] | None = None
     runs: Sequence[Run] = ()
     spans: Sequence[Span] = ()

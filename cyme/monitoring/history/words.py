@@ -26,9 +26,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.positions import POSITION_MAX, moment_at
 from cyme.monitoring.values.matching import folded
-from cyme.monitoring.vitals import TaskSighting
 
 #: A full history has about this many parts. In a quiet one, a part covers this share of its age.
 PARTS: Final = 32
@@ -148,7 +148,7 @@ class WordWriter:
         self.is_behind = left <= 0
 
 
-def indexed_text(task: TaskSighting) -> str:
+def indexed_text(task: TaskSnapshot) -> str:
     """Return what the index will have of a task; empty for nothing. See ``WHOLE_TEXT``."""
     return "\n".join(filter(None, _texts_of(task))) if has_fts5() else ""
 

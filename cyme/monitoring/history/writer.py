@@ -13,12 +13,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history import bounds, rows, schema
 from cyme.monitoring.history.charts import MINUTE_S
 from cyme.monitoring.history.performance import PerformanceWriter
 from cyme.monitoring.history.words import WordWriter
 from cyme.monitoring.performance.runs import Run
-from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.vitals import QueueVitals
 
 DAY_S: Final = 86_400
 
@@ -53,7 +54,7 @@ class HistoryWriter:
 
     def write(
         self,
-        tasks: Sequence[TaskSighting],
+        tasks: Sequence[TaskSnapshot],
         now: float,
         queues: Iterable[QueueVitals] | None = None,
         runs: Iterable[Run] = (),

@@ -12,12 +12,12 @@ from msgspec import Struct
 
 from cyme.errors import InvalidRequest
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
 from cyme.monitoring.attempts.states import STATES
 from cyme.monitoring.listing.hints import Hint
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.values.matching import has_gap, has_part, has_text, has_value
-from cyme.monitoring.vitals import FIELDS, TaskSighting
 from cyme.values import replace
 
 LIMIT_MAX: Final = 500
@@ -160,7 +160,7 @@ def by_state(wanted: TaskFilter, now: float, *, all_open: bool = False) -> dict[
 
 def matcher(
     wanted: TaskFilter, locate: Callable[[str], WorkerLocation]
-) -> Callable[[SeenTask | TaskSighting], bool]:
+) -> Callable[[SeenTask | TaskSnapshot], bool]:
     """Return a predicate for the tasks that match a filter."""
     if wanted.states == (CURED,):
         has_succeeded = matcher(replace(wanted, states=("SUCCESS",)), locate)
@@ -186,7 +186,7 @@ def matcher(
     return partial(_passes, checks)
 
 
-def _passes(checks: list[Callable[[Any], bool]], task: SeenTask | TaskSighting) -> bool:
+def _passes(checks: list[Callable[[Any], bool]], task: SeenTask | TaskSnapshot) -> bool:
     for check in checks:  # noqa: SIM110 - a generator takes longer than the checks
         if not check(task):
             return False
@@ -214,8 +214,8 @@ def bounds_of(wanted: TaskFilter) -> tuple[int, int]:
     return first, end if wanted.cursor is None else min(end, wanted.cursor)
 
 
-def _worker_of(task: SeenTask | TaskSighting) -> str:
-    """A sighting has no id of its worker, because it has its app already."""
+def _worker_of(task: SeenTask | TaskSnapshot) -> str:
+    """A snapshot has no id of its worker, because it has its app already."""
     return (isinstance(task, SeenTask) and task.worker_id) or task.worker
 
 
@@ -223,7 +223,7 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
     return value_of(task) in values
 
 
-def _contains(wanted: TaskFilter, task: SeenTask | TaskSighting) -> bool:
+def _contains(wanted: TaskFilter, task: SeenTask | TaskSnapshot) -> bool:
     text = (wanted.text or "").lower()
     if any(text in each.lower() for each in (task.name, task.shadow, task.queue) if each):
         return True

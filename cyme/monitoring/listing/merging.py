@@ -21,10 +21,10 @@ from msgspec import Struct
 
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.fields import Scope
+from cyme.monitoring.attempts.snapshot import TaskSnapshot, fields_of
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting, fields_of
 from cyme.values import replace
 
 #: Maximum number of tasks, and of bytes, that another branch accepts in one reply.
@@ -42,13 +42,13 @@ _UNFINISHED: Final = frozenset({"RECEIVED", "STARTED", "RETRY"})
 _FINISHED: Final = frozenset({"SUCCESS", "FAILURE", "REVOKED"})
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
+_decode = msgspec.msgpack.Decoder(tuple[TaskSnapshot, ...]).decode
 
 
 class Matches(Struct, frozen=True):
     """The result of a search. If it ``is_late``, its time ran out, and it may lack any task."""
 
-    tasks: list[TaskSighting]
+    tasks: list[TaskSnapshot]
     is_late: bool = False
 
 
@@ -66,7 +66,7 @@ class FoundTasks(Struct, frozen=True, kw_only=True):
     is_late: bool = False
 
     @property
-    def tasks(self) -> Sequence[TaskSighting]:
+    def tasks(self) -> Sequence[TaskSnapshot]:
         try:
             return _decode(self.packed)
         except msgspec.DecodeError:
@@ -76,7 +76,7 @@ class FoundTasks(Struct, frozen=True, kw_only=True):
 class OwnTasks(Struct, frozen=True, kw_only=True):
     """The same before it is packed."""
 
-    tasks: Sequence[TaskSighting]
+    tasks: Sequence[TaskSnapshot]
     is_whole: bool
     is_late: bool
 
@@ -88,11 +88,11 @@ class TaskList(Struct, frozen=True, kw_only=True):
         cursor: Where the next page begins, for ``TaskFilter``; None if there is none.
     """
 
-    tasks: tuple[TaskSighting, ...]
+    tasks: tuple[TaskSnapshot, ...]
     cursor: int | None = None
 
 
-def lacks_beginning(task: TaskSighting | SeenTask) -> bool:
+def lacks_beginning(task: TaskSnapshot | SeenTask) -> bool:
     """Return whether neither the sending nor the receipt of a task is known.
 
     Its name proves neither, because the event of a cancellation may have it too.
@@ -100,7 +100,7 @@ def lacks_beginning(task: TaskSighting | SeenTask) -> bool:
     return not task.name or (task.sent_at is None and task.received_at is None)
 
 
-def is_outdated(task: TaskSighting, other: TaskSighting) -> bool:
+def is_outdated(task: TaskSnapshot, other: TaskSnapshot) -> bool:
     """Return whether a record shows an attempt before the retry that has ended in another record.
 
     That happens if a worker is heard so late that the task has left the memory of the branch. An
@@ -116,7 +116,7 @@ def is_outdated(task: TaskSighting, other: TaskSighting) -> bool:
     return is_earlier and began_at <= other.at and task.name in {"", other.name}
 
 
-def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
+def completed(task: TaskSnapshot, earlier: TaskSnapshot) -> TaskSnapshot:
     """Fill in a task's fields from an earlier record, if its first events were missed."""
     if is_outdated(task, earlier):
         return earlier
@@ -125,7 +125,7 @@ def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
     return replace(task, **merged) if merged else task
 
 
-def _missed_fields(task: TaskSighting, earlier: TaskSighting) -> tuple[str, ...]:
+def _missed_fields(task: TaskSnapshot, earlier: TaskSnapshot) -> tuple[str, ...]:
     if not task.name:
         return _REPORTED_FIRST
     # Senders choose ids, so the earlier record may be that of another task.
@@ -137,21 +137,21 @@ def _missed_fields(task: TaskSighting, earlier: TaskSighting) -> tuple[str, ...]
     return _OF_CALL if task.sent_at is None and earlier.ended_at is None else ()
 
 
-def latest_by_id(tasks: Iterable[TaskSighting]) -> dict[str, TaskSighting]:
+def latest_by_id(tasks: Iterable[TaskSnapshot]) -> dict[str, TaskSnapshot]:
     """Return the latest record of each task, completed from its earlier ones."""
-    latest: dict[str, TaskSighting] = {}
+    latest: dict[str, TaskSnapshot] = {}
     for task in sorted(tasks, key=lambda each: each.at):
         latest[task.uuid] = completed(task, latest.get(task.uuid, task))
     return latest
 
 
-def count_in_reply(tasks: Sequence[TaskSighting]) -> int:
+def count_in_reply(tasks: Sequence[TaskSnapshot]) -> int:
     """Return how many tasks fit into a reply, if they are as large as the last of some."""
     sample = tasks[-_SAMPLE:]
     return min(PAGE_MAX, BYTES_MAX * len(sample) // len(_encode(sample)))
 
 
-def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
+def found_tasks(tasks: Sequence[TaskSnapshot], *, is_whole: bool) -> FoundTasks:
     """Pack tasks for another branch, truncated to the size that it accepts."""
     packed = _encode(tasks)
     while len(packed) > BYTES_MAX:
@@ -167,8 +167,8 @@ def task_list(parts: Iterable[FoundTasks | OwnTasks], wanted: TaskFilter) -> Tas
     ends = (_position(tasks[-1]) for tasks, is_whole in lists if tasks and not is_whole)
     whole_to = max(ends, default=0)
     # Each task has the place of its newest record, even if an earlier one is shown.
-    newest: list[TaskSighting] = []
-    shown: dict[str, TaskSighting] = {}
+    newest: list[TaskSnapshot] = []
+    shown: dict[str, TaskSnapshot] = {}
     for task in merge(*(tasks for tasks, _ in reversed(lists)), key=_position, reverse=True):
         later = shown.get(task.uuid)
         if later is None:
@@ -181,5 +181,5 @@ def task_list(parts: Iterable[FoundTasks | OwnTasks], wanted: TaskFilter) -> Tas
     return TaskList(tasks=tuple(islice(shown.values(), count)), cursor=cursor)
 
 
-def _position(task: TaskSighting) -> int:
+def _position(task: TaskSnapshot) -> int:
     return position_of(task.at, task.uuid)

@@ -7,8 +7,8 @@ from heapq import nsmallest
 
 from msgspec import Struct
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
 
 class TaskOrder(Struct, frozen=True, kw_only=True):
@@ -22,15 +22,15 @@ class TaskOrder(Struct, frozen=True, kw_only=True):
     is_descending: bool
     now: float
 
-    def key(self, task: TaskSighting | SeenTask) -> tuple[bool, float, float]:
+    def key(self, task: TaskSnapshot | SeenTask) -> tuple[bool, float, float]:
         value = self._runtime_s(task) if self.by_runtime else task.at
         sign = -1 if self.is_descending else 1
         return value is None, sign * (value or 0.0), -task.at
 
-    def first(self, limit: int, tasks: Iterable[TaskSighting]) -> list[TaskSighting]:
+    def first(self, limit: int, tasks: Iterable[TaskSnapshot]) -> list[TaskSnapshot]:
         return nsmallest(limit, tasks, self.key)
 
-    def _runtime_s(self, task: TaskSighting | SeenTask) -> float | None:
+    def _runtime_s(self, task: TaskSnapshot | SeenTask) -> float | None:
         """Celery reports the run time only of a success. ``history.order`` has this in SQL."""
         if task.runtime_s is not None or task.started_at is None:
             return task.runtime_s

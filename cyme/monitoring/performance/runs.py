@@ -9,8 +9,8 @@ from msgspec import Struct
 from cyme.models.task_events import FAILED, RETRIED, SUCCEEDED, TaskEvent
 from cyme.models.tasks import TaskState
 from cyme.monitoring.attempts.record import UNMEASURED
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 
 #: The release of the workers that an app had before its first release.
 FIRST_CODE: Final = 0
@@ -79,7 +79,7 @@ def ended_run(task: SeenTask, event: TaskEvent, series: Series) -> Run:
     )
 
 
-def earlier_run(task: TaskSighting) -> Run:
+def earlier_run(task: TaskSnapshot) -> Run:
     """Return the last run of a task that an earlier Cyme has recorded."""
     return Run(
         Series(task.app or "", task.name, UNKNOWN_RELEASE),

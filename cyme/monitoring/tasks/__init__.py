@@ -20,10 +20,11 @@ from cyme.models.task_events import SENT, SentTask, WorkerEvent
 from cyme.monitoring.accounts.record import Accounts
 from cyme.monitoring.accounts.run_counter import RunCounter
 from cyme.monitoring.accounts.storage import ERRORS_FILE, AccountFile
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.collected import Reported, TaskFollower
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.history.copying.copies import HistoryCopies
-from cyme.monitoring.history.copying.duty import HistoryCopying
+from cyme.monitoring.history.copying.loop import HistoryCopying
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
 from cyme.monitoring.history.writer import HistoryWriter
@@ -35,7 +36,7 @@ from cyme.monitoring.tasks.known import KnownTasks
 from cyme.monitoring.tasks.locations import WorkerLocations
 from cyme.monitoring.tasks.showing import ShownValues
 from cyme.monitoring.values.depths import ArgumentDepths
-from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.monitoring.vitals import QueueVitals
 from cyme.monitoring.watched_apps import WatchedApps
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
@@ -129,7 +130,7 @@ class TaskMonitor:
         self.history: TaskHistory = TaskHistory(
             history,
             clock=clock,
-            sighting=self.sighting,
+            snapshot=self.snapshot,
             queues=queues,
             branch=records.branch_id,
             listening=lambda: self.collecting.spans(),  # noqa: PLW0108 - it is built later
@@ -165,7 +166,7 @@ class TaskMonitor:
             history=self.history,
         )
         self.known = KnownTasks(
-            self.history, self.queries, self.collecting, clock, self.locate, self.sighting
+            self.history, self.queries, self.collecting, clock, self.locate, self.snapshot
         )
         self._sent = SentTasks(self.enter_sent, peers)
         self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
@@ -252,6 +253,6 @@ class TaskMonitor:
     def enter_sent(self, sent: SentTask, by: str) -> None:
         self.collecting.enter(sent.broker, sent.as_event(self._locations.sender_on(by)))
 
-    def sighting(self, task: SeenTask) -> TaskSighting:
+    def snapshot(self, task: SeenTask) -> TaskSnapshot:
         where = self.locate(task.worker_id)
-        return task.sighting(app=where.app, instance=where.instance)
+        return task.snapshot(app=where.app, instance=where.instance)

@@ -12,6 +12,7 @@ from typing import Final
 
 from cyme.errors import Unavailable
 from cyme.models.clock import Clock
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.queries import HistoryQueries
@@ -20,7 +21,6 @@ from cyme.monitoring.listing.merging import Matches, completed, is_outdated, lac
 from cyme.monitoring.listing.orders import TaskOrder
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Lead, Leads, Tally, Ties, WorkflowTask, key_of, workflow_task
 from cyme.values import replace
 
@@ -28,7 +28,7 @@ from cyme.values import replace
 JOINED_MAX: Final = 250
 
 
-def _position(task: SeenTask | TaskSighting) -> int:
+def _position(task: SeenTask | TaskSnapshot) -> int:
     return position_of(task.at, task.uuid)
 
 
@@ -42,14 +42,14 @@ class KnownTasks:
         collecting: Collecting,
         clock: Clock,
         locate: Callable[[str], WorkerLocation],
-        sighting: Callable[[SeenTask], TaskSighting],
+        snapshot: Callable[[SeenTask], TaskSnapshot],
     ) -> None:
         self._history = history
         self._queries = queries
         self._collecting = collecting
         self._clock = clock
         self._locate = locate
-        self._sighting = sighting
+        self._snapshot = snapshot
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> Matches:
         """Return the matching tasks that this branch knows, the newest first."""
@@ -57,7 +57,7 @@ class KnownTasks:
         matches = matcher(wanted, self._locate)
         joined = self._joined(in_memory.values(), timeout_s=timeout_s)
         others = (task for task in in_memory.values() if task.uuid not in joined)
-        latest = map(self._sighting, nlargest(limit, filter(matches, others), _position))
+        latest = map(self._snapshot, nlargest(limit, filter(matches, others), _position))
         written = self._written(wanted, limit, in_memory.keys(), timeout_s=timeout_s)
         unwritten = sorted(
             [*latest, *filter(matches, joined.values())], key=_position, reverse=True
@@ -67,20 +67,20 @@ class KnownTasks:
 
     def first(
         self, wanted: TaskFilter, order: TaskOrder, limit: int, *, timeout_s: float
-    ) -> list[TaskSighting]:
+    ) -> list[TaskSnapshot]:
         """Return the first matching tasks of an order that this branch knows."""
         in_memory = self._newer_than_written()
         matching = filter(matcher(wanted, self._locate), in_memory.values())
-        latest = [self._sighting(task) for task in nsmallest(limit, matching, order.key)]
+        latest = [self._snapshot(task) for task in nsmallest(limit, matching, order.key)]
         # The rows of the tasks in memory are outdated, and must not take the places of others.
         most = limit + min(limit, len(in_memory))
         written = self._queries.first(wanted, order, most, timeout_s=timeout_s)
         return order.first(limit, [*latest, *(it for it in written if it.uuid not in in_memory)])
 
-    def _joined(self, tasks: Iterable[SeenTask], *, timeout_s: float) -> dict[str, TaskSighting]:
+    def _joined(self, tasks: Iterable[SeenTask], *, timeout_s: float) -> dict[str, TaskSnapshot]:
         """Return the tasks whose first events only the history may have, completed from it."""
         partial_tasks = nlargest(JOINED_MAX, filter(lacks_beginning, tasks), _position)
-        joined = {task.uuid: self._sighting(task) for task in partial_tasks}
+        joined = {task.uuid: self._snapshot(task) for task in partial_tasks}
         with suppress(Unavailable):
             for row in self._queries.find(list(joined), timeout_s=timeout_s):
                 task = completed(joined[row.uuid], row)
@@ -160,43 +160,43 @@ class KnownTasks:
         self, wanted: TaskFilter, limit: int, outdated_ids: Set[str], *, timeout_s: float
     ) -> Matches:
         """Return the written tasks, except those in ``outdated_ids``, whose rows are outdated."""
-        sightings: list[TaskSighting] = []
+        snapshots: list[TaskSnapshot] = []
         deadline = self._clock.monotonic() + timeout_s
         if (hint := wanted.hint) is not None:  # outdated rows must not take the places of others
             wanted = replace(wanted, hint=replace(hint, count=hint.count + len(outdated_ids)))
         while True:
             written = self._queries.search(wanted, limit, timeout_s=timeout_s)
-            sightings += [task for task in written.tasks if task.uuid not in outdated_ids]
-            if written.is_late or len(written.tasks) < limit or len(sightings) >= limit:
-                return Matches(sightings, written.is_late)
+            snapshots += [task for task in written.tasks if task.uuid not in outdated_ids]
+            if written.is_late or len(written.tasks) < limit or len(snapshots) >= limit:
+                return Matches(snapshots, written.is_late)
             timeout_s = deadline - self._clock.monotonic()
             if timeout_s <= 0:
-                return Matches(sightings, is_late=True)
+                return Matches(snapshots, is_late=True)
             last = written.tasks[-1]
             wanted = replace(wanted, cursor=position_of(last.at, last.uuid))
 
-    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
+    def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSnapshot]:
         """Return the full records of tasks. Tasks that this branch does not know are left out.
 
         Raises:
             Unavailable: None is in memory, and the history did not answer in time.
         """
         try:
-            sightings = {task.uuid: task for task in self._queries.find(uuids, timeout_s=timeout_s)}
+            snapshots = {task.uuid: task for task in self._queries.find(uuids, timeout_s=timeout_s)}
         except Unavailable:
             if not any(map(self.seen, uuids)):
                 raise
-            sightings = {}
+            snapshots = {}
         for ledger in self._collecting.ledgers().values():
             for seen in filter(None, map(ledger.recents.find, uuids)):
-                latest = self._sighting(seen)
-                written = sightings.get(seen.uuid)
+                latest = self._snapshot(seen)
+                written = snapshots.get(seen.uuid)
                 # On a tie the written record wins, because it has more fields. Its time is rounded,
                 # so compare positions.
                 is_newer = not written or first_position(written.at) < first_position(latest.at)
                 if is_newer or (written and is_outdated(written, latest)):
-                    sightings[seen.uuid] = completed(latest, written or latest)
-        return list(sightings.values())
+                    snapshots[seen.uuid] = completed(latest, written or latest)
+        return list(snapshots.values())
 
     def seen(self, uuid: str) -> SeenTask | None:
         """Return a recent task from memory. Never waits."""

@@ -10,11 +10,11 @@ import msgspec
 
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.task_events import UNKNOWN, TaskEvent
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.deliveries.http_sender import OTLP_RETRIED, HttpSender
-from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.monitoring.deliveries.outbox import DeliveryQueue
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.traces.spans import request_of
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.version import __version__
 
@@ -25,20 +25,20 @@ TASKS_MAX: Final = 500
 WAITING_MAX: Final = 10_000
 
 
-def collector_outbox(url: str) -> Outbox:
+def collector_outbox(url: str) -> DeliveryQueue:
     """Return the outbox for an OpenTelemetry collector. It retries as OTLP/HTTP prescribes."""
     sender = HttpSender(url, secret=None, retried=OTLP_RETRIED)
-    return Outbox(sender, what="traces", keeps_order=False)
+    return DeliveryQueue(sender, what="traces", keeps_order=False)
 
 
 class TraceExporter(PeriodicTask):
     """Gathers finished tasks and passes them to an outbox."""
 
-    def __init__(self, outbox: Outbox, sighting: Callable[[SeenTask], TaskSighting]) -> None:
+    def __init__(self, outbox: DeliveryQueue, snapshot: Callable[[SeenTask], TaskSnapshot]) -> None:
         super().__init__(self.export, period_s=TRACE_EXPORT_PERIOD_S, what="exporting traces")
         self._outbox = outbox
-        self._sighting = sighting
-        self._waiting: deque[TaskSighting] = deque(maxlen=WAITING_MAX)
+        self._snapshot = snapshot
+        self._waiting: deque[TaskSnapshot] = deque(maxlen=WAITING_MAX)
         self._requests = 0
 
     def start(self) -> None:
@@ -56,7 +56,7 @@ class TraceExporter(PeriodicTask):
         event = events[-1]
         # The end of a task with an unknown outcome has no time.
         if task.is_over and event.kind is task.kind and event.kind is not UNKNOWN:
-            self._waiting.append(replace(self._sighting(task), traceback=event.traceback or None))
+            self._waiting.append(replace(self._snapshot(task), traceback=event.traceback or None))
 
     def export(self) -> None:
         while self._waiting:

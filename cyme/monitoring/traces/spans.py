@@ -16,7 +16,7 @@ from hashlib import blake2b
 from typing import Final
 
 from cyme.models.task_events import exception_class
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 
 TRACE_ID_BYTES: Final = 16
 SPAN_ID_BYTES: Final = 8
@@ -37,7 +37,7 @@ _SERVICE: Final = "celery"
 Json = Mapping[str, object]
 
 
-def request_of(tasks: Iterable[TaskSighting], version: str) -> Json:
+def request_of(tasks: Iterable[TaskSnapshot], version: str) -> Json:
     """Return the body of a request that exports finished tasks."""
     spans: dict[str, list[Json]] = defaultdict(list)
     for task in tasks:
@@ -53,7 +53,7 @@ def request_of(tasks: Iterable[TaskSighting], version: str) -> Json:
     }
 
 
-def spans_of(task: TaskSighting) -> list[Json]:
+def spans_of(task: TaskSnapshot) -> list[Json]:
     """Return the spans of a task, or none if its end is not known."""
     ended_at = task.ended_at
     if ended_at is None:
@@ -97,7 +97,7 @@ def spans_of(task: TaskSighting) -> list[Json]:
     return [waiting, running]
 
 
-def _failure(task: TaskSighting, at: float) -> Json:
+def _failure(task: TaskSnapshot, at: float) -> Json:
     message = task.exception or task.state
     return {
         "status": {"code": _ERROR, "message": message},

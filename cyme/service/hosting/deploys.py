@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from cyme.hosting.deploys.checks import ReleaseChecks
 from cyme.hosting.deploys.code_check import CodeChecker
-from cyme.hosting.deploys.duty import ReleaseDriver
 from cyme.hosting.deploys.facts import ReleaseFacts
-from cyme.hosting.deploys.gate import Gate
+from cyme.hosting.deploys.gate import ReleaseGate
 from cyme.hosting.deploys.links import Links
+from cyme.hosting.deploys.loop import ReleaseDriver
 from cyme.hosting.deploys.references import References
 from cyme.hosting.deploys.restarts import Restarts
 from cyme.hosting.deploys.stand_ins import StandIns
@@ -43,7 +43,7 @@ class DeployArea:
             parts.known_applications,
             shipping.lost_data,
         )
-        gate = Gate(
+        gate = ReleaseGate(
             context,
             applications,
             checker,

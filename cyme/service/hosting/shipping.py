@@ -11,7 +11,7 @@ from cyme.hosting.planning.use_cases import Plans
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.commands import ReleaseCommands
 from cyme.hosting.shipping.directories import BundleDirectories
-from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.lost_data import LostData
 from cyme.hosting.shipping.one_off.runner import CommandRunner
 from cyme.hosting.shipping.one_off.use_cases import OneOffCommands

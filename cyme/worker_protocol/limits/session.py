@@ -54,7 +54,7 @@ class Outcome(Enum):
     MORE = "the session has done as much as it may at a time"
 
 
-class Session(Protocol):
+class LimitSession(Protocol):
     """Serves one caller at a time. Any error but ``NotParked`` ends it."""
 
     # Permits
@@ -158,7 +158,7 @@ def session_class(connection: Any) -> Any:
     return RedisLines
 
 
-def session_on(connection: Any, open_another: Callable[[], Any] | None = None) -> Session:
+def session_on(connection: Any, open_another: Callable[[], Any] | None = None) -> LimitSession:
     """Begin a session on a connected Kombu connection; it ends with that connection.
 
     Args:
@@ -167,5 +167,5 @@ def session_on(connection: Any, open_another: Callable[[], Any] | None = None) -
     """
     needs_another = connection.transport.driver_type == "amqp"
     others = [open_another()] if open_another and needs_another else []
-    session: Session = session_class(connection)(connection, *others)
+    session: LimitSession = session_class(connection)(connection, *others)
     return session

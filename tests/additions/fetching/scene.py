@@ -23,7 +23,7 @@ from cyme.inside.worker.deliveries import _Delivered
 from cyme.inside.worker.fetching import addition, messages
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.starts import Starts
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.store import Keys, SessionStore
 from tests.additions.worker import timer_double

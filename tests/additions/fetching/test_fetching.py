@@ -7,7 +7,7 @@ from redis import ResponseError
 
 from cyme.inside.worker.fetching import fetcher
 from cyme.inside.worker.fetching.replies import Push, Refused
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.returns import RETURNED
 from tests.additions.fetching.scene import KEYS, TEXT
@@ -237,7 +237,7 @@ def test_a_redis_without_sessions_leaves_everything_to_kombu(scene, caplog):
 
 def test_a_stopping_worker_returns_the_messages_that_celery_has_not_got(scene):
     tag = scene.take()
-    scene.life.announce(Happening.STOPPING, None)
+    scene.life.announce(LifecycleEvent.STOPPING, None)
     scene.fetching.stop()
     assert scene.sent[-1][:2] == (scripts.END_TURN, [scripts.LAST_TURN])
     assert scene.store.return_all.call_args.args[1] == {tag}

@@ -21,7 +21,7 @@ from cyme.inside.worker.fetching import keeper, loop, waiting
 from cyme.inside.worker.fetching.link import Link
 from cyme.inside.worker.fetching.lists import Lists
 from cyme.inside.worker.fetching.messages import Messages
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.running_jobs import flush_unsent_jobs
 from cyme.worker_protocol.sessions.returns import SILENT
 from cyme.worker_protocol.sessions.store import Observer, SessionStore

@@ -10,7 +10,7 @@ from redis import Connection, ConnectionPool
 from cyme.inside.worker.fetching import keeper, stand_in
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.replies import encoded
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.doubles import double
 

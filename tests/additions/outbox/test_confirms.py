@@ -8,7 +8,7 @@ import pytest
 from amqp.exceptions import AccessRefused, PreconditionFailed
 from kombu import Connection
 
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.outbox import connection
 from cyme.inside.worker.outbox.backlog import Backlog, new_item
 from cyme.inside.worker.outbox.connection import BrokerRoute, Confirms, Routing, TooLarge

@@ -11,7 +11,7 @@ from kombu import Queue
 from kombu.asynchronous import Hub
 
 from cyme.inside.worker import refused_messages
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.outbox import addition, batches, connection, event_routes
 from cyme.inside.worker.outbox.addition import BATCH_WAIT_S, BUSY_EVENTS, START_EVENT_WAIT_S
 from cyme.inside.worker.storage.unread_events import UnreadEvents
@@ -111,7 +111,7 @@ def test_a_worker_without_heartbeats_announces_its_shutdown_only_to_branches(sce
     if beats:
         scene.send("worker-online")
         scene.received()
-    scene.worker.points.life.announce(Happening.STOPPING, scene.worker)
+    scene.worker.points.life.announce(LifecycleEvent.STOPPING, scene.worker)
     sent = [(key, body["cyme_type"]) for key, body in scene.received()]
     assert sent == ([] if beats else [("cyme.private", "worker-offline")])
 

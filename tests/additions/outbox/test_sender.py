@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.outbox import sender as module
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, new_item
 from cyme.inside.worker.outbox.outbox import COPY_FIRST_TIMEOUT_S, LAST_ITEMS_TIMEOUT_S, Outbox

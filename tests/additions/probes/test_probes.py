@@ -17,7 +17,7 @@ from kombu.common import QoS
 from kombu.transport import pyamqp
 from kombu.utils.limits import TokenBucket
 
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.probes import addition, health_file, task_counts
 from cyme.inside.worker.probes.evidence import TRANSITION_S
 from cyme.inside.worker.probes.server import reply_to
@@ -214,7 +214,7 @@ def test_countdowns_excuse_a_worker_only_while_they_fill_it(probed, broker, coun
 def test_the_countdowns_of_a_lost_connection_excuse_nothing(probed):
     probed.receive_later(8, HOUR_S)
     probed.pretend_rabbitmq(has_global_qos=False)
-    probed.worker.announce(Happening.CONNECTION_LOST, ConnectionError())
+    probed.worker.announce(LifecycleEvent.CONNECTION_LOST, ConnectionError())
     assert probed.health_after(FOUND_S) is health.STALLED
 
 
@@ -395,7 +395,7 @@ def test_a_file_that_a_task_has_deleted_comes_back(unstarted, worker):
     worker.receive("t1")
     worker.begin()
     monitor._file.path.unlink()
-    worker.announce(Happening.CONNECTION_LOST, ConnectionError())
+    worker.announce(LifecycleEvent.CONNECTION_LOST, ConnectionError())
     monitor._report()
     assert monitor._file.path.read_bytes() == health.WAITING.code + health.TASK_RUNS
     worker.pool.finish()

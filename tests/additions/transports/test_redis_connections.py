@@ -17,7 +17,7 @@ from redis import ConnectionPool
 from cyme.inside.worker.connections import addition as connections
 from cyme.inside.worker.connections import green_control
 from cyme.inside.worker.connections.addition import TakingTurns
-from cyme.inside.worker.life import happenings
+from cyme.inside.worker.life import lifecycle
 from cyme.inside.worker.redis_pools import POOL_CONNECT_TIMEOUT_S, private_pool
 from tests.doubles import double, recorder
 
@@ -97,7 +97,7 @@ def test_a_channel_with_another_login_or_other_options_shares_nothing(consumer, 
 
 @pytest.mark.parametrize("distance", [-1, 1])
 def test_a_process_of_the_pool_shares_nothing(consumer, monkeypatch, distance):
-    monkeypatch.setattr(happenings, "os", double(os, getpid=lambda: os.getpid() + distance))
+    monkeypatch.setattr(lifecycle, "os", double(os, getpid=lambda: os.getpid() + distance))
     inherited, new = consumer.connection.default_channel, Channel(connection_to())
     assert (inherited.conn_or_acquire(), new.conn_or_acquire()) == (None, None)
     new.async_pool.disconnect.assert_not_called()

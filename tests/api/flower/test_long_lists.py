@@ -8,7 +8,7 @@ from falcon import testing
 from cyme.api.flower import tasks as routes
 from cyme.api.streaming import long_replies
 from cyme.errors import Unavailable
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.peers.late_branches import note_late
 from tests.doubles import spy, stub
 
@@ -31,7 +31,7 @@ def read(client, branch):
     def matching(_wanted):
         for number in range(COUNT):
             uuids.append(f"t{number}")
-            yield TaskSighting(uuid=f"t{number}", root="first", parent="first")
+            yield TaskSnapshot(uuid=f"t{number}", root="first", parent="first")
 
     stub(branch.service.task_reports, "matching", side_effect=matching)
     return uuids
@@ -64,7 +64,7 @@ def fail():
 @pytest.mark.parametrize("fault", [fail, lambda: note_late(["b2"])])
 def test_a_list_that_cannot_be_completed_is_cut_off(client, branch, fault):
     def matching(_wanted):
-        yield from (TaskSighting(uuid=f"t{number}") for number in range(COUNT))
+        yield from (TaskSnapshot(uuid=f"t{number}") for number in range(COUNT))
         fault()
 
     stub(branch.service.task_reports, "matching", side_effect=matching)
@@ -73,7 +73,7 @@ def test_a_list_that_cannot_be_completed_is_cut_off(client, branch, fault):
 
 
 def test_a_workflow_is_read_once_for_all_pieces(client, branch, read):
-    member = TaskSighting(uuid="t0", root="first", parent="t9")
+    member = TaskSnapshot(uuid="t0", root="first", parent="t9")
     below = stub(branch.service.workflows, "below", return_value=[member])
     assert client.get("/api/tasks").json["t9"]["children"] == ["t0"]
     below.assert_called_once()

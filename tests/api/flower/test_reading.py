@@ -6,14 +6,14 @@ import pytest
 
 from cyme.api.flower.search import BadQuery, compiled
 from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.heard_workers import WORKER_KEPT_S
-from cyme.monitoring.vitals import TaskSighting
 from tests.api.branch import ADMIN
 from tests.api.test_watched_workers import NODE
 from tests.doubles import spy, stub
 from tests.support.events import events_in
 
-TASK = TaskSighting(
+TASK = TaskSnapshot(
     uuid="id-1", name="shop.Pay", state="SUCCESS", args="('a \"b\" (c)',)", kwargs="{'user': 71}"
 )
 
@@ -162,15 +162,15 @@ def test_an_unknown_order_is_refused(flower):
 def test_a_list_without_failures_looks_up_no_tracebacks(flower, branch):
     client = flower(is_api_open=True)
     run(branch, "a", -2, 0)
-    lookups = spy(branch.service.task_reports, "sightings")
+    lookups = spy(branch.service.task_reports, "snapshots")
     assert list(client.get("/api/tasks").json) == ["a"]
     lookups.assert_not_called()
 
 
 def test_a_poll_for_the_latest_receipt_leaves_older_tasks_unread(flower, branch):
-    history = (TaskSighting(uuid=f"t{at}", at=at, received_at=at) for at in range(100, 0, -1))
+    history = (TaskSnapshot(uuid=f"t{at}", at=at, received_at=at) for at in range(100, 0, -1))
     stub(branch.service.task_reports, "matching", return_value=history)
-    stub(branch.service.task_reports, "sightings", return_value={"t100": TaskSighting(uuid="t100")})
+    stub(branch.service.task_reports, "snapshots", return_value={"t100": TaskSnapshot(uuid="t100")})
     reply = flower(is_api_open=True).get("/api/tasks?limit=1&sort_by=-received")
     assert list(reply.json) == ["t100"]
     assert len(list(history)) == 98

@@ -6,12 +6,12 @@ import pytest
 
 from cyme.branch.storing import index, mirror
 from cyme.monitoring.attempts.attempt import Attempt, Cause
+from cyme.monitoring.attempts.snapshot import FIELDS
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.volume_file import Batch, write_original
 from cyme.monitoring.history.writer import DAY_S
 from cyme.monitoring.missing_periods import Span
 from cyme.monitoring.performance.runs import Run, Series
-from cyme.monitoring.vitals import FIELDS
 from tests.branch.storing.conftest import NOW, run, task
 from tests.monitoring.history.tasks import writer
 

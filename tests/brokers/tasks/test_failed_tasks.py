@@ -14,7 +14,7 @@ from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.errors import BrokerUnavailable
 from cyme.inside.worker.failed_tasks import FailedTaskKeeper
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.storage import amqp_copies
 from cyme.models.records import Broker
 from cyme.worker_protocol.failed_tasks import PRESENT_QUEUES, QUEUES, READER_MARK

@@ -6,7 +6,7 @@ import pytest
 
 from cyme.cli.dev.transcript import Transcript
 from cyme.cli.given import Given
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 
 AT = "[2030-01-02 03:04:05,678:"
 ID = "[0b5c1a3e-8f0e-4b7a-9d55-3f1c2a7e6d10]"
@@ -14,7 +14,7 @@ ID = "[0b5c1a3e-8f0e-4b7a-9d55-3f1c2a7e6d10]"
 
 @pytest.fixture
 def logged(tmp_path, capsys):
-    transcript = Transcript(Session(Given()))
+    transcript = Transcript(CommandSession(Given()))
     transcript.add(tmp_path / "worker.log")
 
     def log(text):

@@ -10,7 +10,7 @@ import pytest
 from cyme.cli import following, kinds, logins, main, messages
 from cyme.cli.commands import logs
 from cyme.cli.exits import Exit
-from cyme.cli.session import Session
+from cyme.cli.session import CommandSession
 from cyme.cli.text.paint import hue
 from cyme.client.contexts import Config, Context
 from tests.cli.replies import piped
@@ -93,7 +93,7 @@ def test_a_followed_log_arrives_when_no_more_lines_wait(session, monkeypatch):
 
 
 def test_an_instance_that_returns_takes_no_second_colour(session, monkeypatch, capfd):
-    monkeypatch.setattr(Session, "colour", True)
+    monkeypatch.setattr(CommandSession, "colour", True)
     first, second = (logs.Source("shop", name) for name in ("w1", "w2"))
     printer = logs.LogPrinter(session, with_names=True)
     for source in (first, first, second):

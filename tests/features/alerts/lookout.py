@@ -4,8 +4,8 @@ import json
 from types import SimpleNamespace
 
 from cyme.brokers.interfaces import BrokerView
-from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources, Thresholds
+from cyme.features.alerts.loop import AlertMonitor
 from cyme.features.alerts.stored import StoredAlerts
 from cyme.features.alerts.targets import AlertTargets
 from cyme.models.branches import BranchInfo

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.brokers.interfaces import BrokerView
 from cyme.errors import StorageUnavailable
-from cyme.features.alerts import duty as monitor
+from cyme.features.alerts import loop as monitor
 from cyme.features.alerts.facts import Thresholds
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed

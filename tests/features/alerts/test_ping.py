@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.branch.alerting import ping_of
-from cyme.features.alerts.duty import STALLED_AFTER_S
+from cyme.features.alerts.loop import STALLED_AFTER_S
 from cyme.features.alerts.ping import PING_PERIOD_S, RETRY_PERIOD_S
 from tests.alert_targets import alert_target
 from tests.features.alerts.lookout import Lookout

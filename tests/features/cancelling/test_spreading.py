@@ -11,8 +11,8 @@ from cyme.features.cancelling.run import CancelRun
 from cyme.features.cancelling.search import CancelRequest
 from cyme.features.tasks.use_cases import SELECTED_MAX, TaskReports
 from cyme.models.records import Broker
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.worker_protocol.commands import CANCELLED_AT, FROM_BRANCH
 from tests.controller.house import BROKER, OPERATOR, Acting
 from tests.doubles import double, recorder, stub
@@ -43,7 +43,7 @@ def house(town):
     house = town["b1"]
     house.admin.instances.put("shop", "w1", {}, branch="b1")
     house.reports = double(
-        TaskReports, **{"sighting.return_value": None, "recent.return_value": []}
+        TaskReports, **{"snapshot.return_value": None, "recent.return_value": []}
     )
     house.store_at = recorder(lambda _broker: None, return_value="")
     return house
@@ -66,7 +66,7 @@ def revoke_of(ids, *, terminate=False):
 
 
 def report(house, state, instance=None):
-    house.reports.sighting = lambda uuid: TaskSighting(uuid=uuid, state=state, instance=instance)
+    house.reports.snapshot = lambda uuid: TaskSnapshot(uuid=uuid, state=state, instance=instance)
 
 
 @pytest.mark.parametrize(("reported", "held"), [(0, 0), (1, 0), (0, 1)])
@@ -74,7 +74,7 @@ def test_an_id_names_a_group_if_events_or_workers_know_a_member(
     house, cancelling, search, reported, held
 ):
     house.reports.recent = lambda wanted: (
-        [TaskSighting(uuid="t1", state="RECEIVED")] * min(reported, wanted.limit)
+        [TaskSnapshot(uuid="t1", state="RECEIVED")] * min(reported, wanted.limit)
     )
     search.result = Cancelled(count=held)
     cancelling.cancel("g")

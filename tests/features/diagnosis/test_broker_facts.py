@@ -25,10 +25,10 @@ from cyme.models.limits import LimitUsage
 from cyme.models.running_workers import RunningWorker
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.status import InstanceState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.worker_protocol.additions import KEEPING_ADDITIONS
 from tests.controller.house import BROKER, RESULTS
@@ -222,7 +222,7 @@ def test_deliveries_and_ends_that_no_event_explains_are_found(shop, gather):
 @pytest.mark.parametrize(("state", "holders"), [("PENDING", ["w1"]), ("STARTED", [])])
 def test_after_a_restart_the_history_says_who_had_a_delivery(shop, gather, state, holders):
     old = DeliveredTask(uuid="kept", name="pay", queue="orders", delivered_at=NOW - 99)
-    row = TaskSighting(uuid="kept", state=state, worker="w1@b1", at=NOW - 50)
+    row = TaskSnapshot(uuid="kept", state=state, worker="w1@b1", at=NOW - 50)
     stub(shop.inspections, "inspect", return_value=Inspection(unacknowledged=(old,)))
     shop.hear("other", "received")
     for ledger in shop.service.telemetry.collecting.ledgers().values():

@@ -6,9 +6,9 @@ from uuid import uuid4
 import pytest
 
 from cyme.errors import DeadlineExceeded, FailureKind, NotFound
-from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.facts import queues
 from cyme.features.diagnosis.facts.broker import BrokerFactFinder
+from cyme.features.diagnosis.loop import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.rules.catalogue import alert_of
 from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.alerts import AlertKind

@@ -5,11 +5,11 @@ from uuid import NAMESPACE_URL, uuid5
 import pytest
 
 from cyme.features.diagnosis.periodic_tasks import period_of
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 
 
 def tasks(*moments, run_s=1.0, uuid="u", **more):
-    return [TaskSighting(uuid=uuid, received_at=at, at=at + run_s, **more) for at in moments]
+    return [TaskSnapshot(uuid=uuid, received_at=at, at=at + run_s, **more) for at in moments]
 
 
 EVEN = range(60, 420, 60)

@@ -6,8 +6,8 @@ import pytest
 
 from cyme.errors import BrokerUnavailable, NotFound, OwnerUnreachable
 from cyme.features.diagnosis import led_brokers, use_cases
-from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.led_brokers import DIAGNOSIS_TIMEOUT_S, LedBrokers
+from cyme.features.diagnosis.loop import IDLE_PERIOD_S, DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.observations import observed
 from cyme.features.schedules.rules.timetable import key_of
@@ -16,7 +16,7 @@ from cyme.models.application import Application
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
 from cyme.models.workers import EarlierWorker, FinishingTask
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from tests.doubles import double, recorder, spy, stub
 from tests.features.schedules.test_broker_schedules import schedule
 from tests.features.shop import NOW, RABBIT, row
@@ -165,7 +165,7 @@ def test_each_enabled_schedule_gets_its_gravest_finding(shop, diagnoses):
 )
 def test_a_schedule_says_whether_its_last_run_is_done(shop, diagnoses, state, start):
     shop.records.apply([schedule()])
-    run = PastRun(uuid="t1", due=NOW - 9, task=TaskSighting(uuid="t1", state=state))
+    run = PastRun(uuid="t1", due=NOW - 9, task=TaskSnapshot(uuid="t1", state=state))
     shop.service.schedule_runs.last = lambda _, count: {("shop", "s"): [run] * count}
     assert diagnoses.why("s").state.startswith(start)
 

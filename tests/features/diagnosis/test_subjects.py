@@ -6,8 +6,8 @@ from cyme.features.diagnosis.facts.question import joined
 from cyme.features.diagnosis.rules.scope import Scope
 from cyme.models.application import Application
 from cyme.models.inspection import HeldTask
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.features.shop import IDLE, RABBIT, past, stranger
@@ -74,7 +74,7 @@ def test_the_queue_of_a_task_comes_from_its_events_or_else_its_worker(
         HeldTask(uuid="t2", name="x", queue="x"),
     )
     shop.inspections.answers["w1@b1"] = replace(IDLE, tasks=held)
-    assert shop.subjects.queues_of("t1", [TaskSighting(uuid="t1", **seen)]) == expected
+    assert shop.subjects.queues_of("t1", [TaskSnapshot(uuid="t1", **seen)]) == expected
 
 
 def test_a_task_name_is_one_that_an_application_has(shop):

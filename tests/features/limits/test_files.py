@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.brokers.surveys import LimitReader
-from cyme.features.limits import duty
+from cyme.features.limits import loop
 from cyme.models.records import ReleaseState
 from cyme.values import replace
 from cyme.worker_protocol.limits.awaited import TASK
@@ -21,7 +21,7 @@ def house(tmp_path):
     house.declare(app="shop")
     house.admin.limits.put("shop", "pay", {"at_once": 1})
     (tmp_path / "gone.json").write_text("of a deleted app")
-    files = duty.LimitFiles(tmp_path, house.records)
+    files = loop.LimitFiles(tmp_path, house.records)
     files.start()
     yield house
     files.stop(5.0)
@@ -58,12 +58,12 @@ def test_the_file_names_the_changed_tasks_of_a_release_until_it_ends(house, tmp_
 
 
 def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
-    monkeypatch.setattr(duty, "RETRY_S", 0.01)
+    monkeypatch.setattr(loop, "RETRY_S", 0.01)
     with monkeypatch.context() as patch:
         patch.setattr(
-            duty,
+            loop,
             "replace_shared_file",
-            full_disk := recorder(duty.replace_shared_file, side_effect=OSError),
+            full_disk := recorder(loop.replace_shared_file, side_effect=OSError),
         )
         house.admin.limits.put("shop", "pay", {"at_once": 2})
         eventually(lambda: full_disk.called)
@@ -71,7 +71,7 @@ def test_a_failed_write_is_repeated(house, tmp_path, monkeypatch):
 
 
 def test_nothing_is_repeated_or_woken_without_a_change_of_a_limit(house, tmp_path):
-    files = duty.LimitFiles(tmp_path / "new", house.records)
+    files = loop.LimitFiles(tmp_path / "new", house.records)
     stub(files, "wake")
     files.start()
     files.stop(5.0)

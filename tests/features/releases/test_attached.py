@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from cyme.features.diagnosis.facts import queues as queue_facts
-from cyme.features.releases.attached import duty
+from cyme.features.releases.attached import loop
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import StrayQueue, WorkerAnswer
 from cyme.models.records import ReleaseKind
@@ -131,22 +131,22 @@ def test_a_release_fails_if_its_new_queue_gets_no_worker(platform, gets_worker):
 
 def test_only_workers_that_run_or_have_just_left_lengthen_the_pause(platform, monkeypatch):
     pause_s = platform.service.attached_releases.pause_s
-    assert pause_s() == duty.NOTICE_PERIOD_S
-    monkeypatch.setattr(duty, "NOTICE_PERIOD_S_EACH", 6.0)
+    assert pause_s() == loop.NOTICE_PERIOD_S
+    monkeypatch.setattr(loop, "NOTICE_PERIOD_S_EACH", 6.0)
     platform.start("v1", queue="mail")
     platform.run(STEP_S)
-    assert pause_s() == duty.NOTICE_PERIOD_S_MAX
+    assert pause_s() == loop.NOTICE_PERIOD_S_MAX
     platform.stop("v1", queue="mail")
     platform.run(DEPARTED_AFTER_S + STEP_S)
     assert pause_s() == 6.0
 
 
 def test_many_workers_are_judged_less_often(platform, monkeypatch):
-    monkeypatch.setattr(duty, "JUDGE_PERIOD_S_EACH", STEP_S)
+    monkeypatch.setattr(loop, "JUDGE_PERIOD_S_EACH", STEP_S)
     monkeypatch.setattr(
-        duty,
+        loop,
         "next_step",
-        rule := recorder(duty.next_step, side_effect=lambda trial, *_, **__: trial),
+        rule := recorder(loop.next_step, side_effect=lambda trial, *_, **__: trial),
     )
     platform.start("v2")
     platform.run(8 * STEP_S)
@@ -188,7 +188,7 @@ def test_a_doubt_shows_no_secret_and_fails_only_a_strict_verdict(platform, monke
         text = "pay raised hush-hush-hush"
         return replace(release, verdict=Verdict.GOOD, reason=text, doubts=(text,))
 
-    monkeypatch.setattr(duty, "next_step", doubt)
+    monkeypatch.setattr(loop, "next_step", doubt)
     platform.start("v2")
     platform.run(2 * STEP_S)
     plain, strict = platform.judgement("v2"), platform.judgement("v2", is_strict=True)
@@ -203,7 +203,7 @@ def test_a_step_that_a_newer_release_has_overtaken_is_not_written(platform, monk
         platform.run(STEP_S)
         return replace(release, verdict=Verdict.FAILED, reason="stale")
 
-    monkeypatch.setattr(duty, "next_step", overtaken)
+    monkeypatch.setattr(loop, "next_step", overtaken)
     platform.start("v2")
     platform.run(2 * STEP_S)
     assert "replaced by a later release" in platform.judgement("v2").reason
@@ -375,7 +375,7 @@ def test_a_long_verdict_fits_into_a_message(platform, monkeypatch):
         doubts = tuple(f"{number}{'é' * 3000}" for number in range(20))
         return replace(release, verdict=Verdict.GOOD, doubts=doubts)
 
-    monkeypatch.setattr(duty, "next_step", wordy)
+    monkeypatch.setattr(loop, "next_step", wordy)
     platform.start("v2")
     platform.run(2 * STEP_S)
     assert len(platform.judgement("v2").doubts) == 20

@@ -20,11 +20,11 @@ from cyme.models.task_events import Statement
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.record import Accounts, Ending
 from cyme.monitoring.accounts.worker_counts import Interval
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.heard_workers import WorkerRecord
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.roster import WorkerPast
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.doubles import double, recorder
 from tests.features.shop import NOW
@@ -43,7 +43,7 @@ class History(list):
 
     def add(self, name, at, state="STARTED", worker="new@h", **more):
         self.append(
-            TaskSighting(uuid=str(len(self)), name=name, at=at, state=state, worker=worker, **more)
+            TaskSnapshot(uuid=str(len(self)), name=name, at=at, state=state, worker=worker, **more)
         )
 
     def recent(self, wanted, *, timeout_s):

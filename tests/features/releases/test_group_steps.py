@@ -6,9 +6,9 @@ import pytest
 
 from cyme.brokers.keys import broker_key
 from cyme.errors import Conflict
-from cyme.features.releases.attached import duty
-from cyme.features.releases.attached.duty import ANSWERS_FOR_QUEUES_S, AttachedReleases
+from cyme.features.releases.attached import loop
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.loop import ANSWERS_FOR_QUEUES_S, AttachedReleases
 from cyme.features.releases.attached.outlines import Outlines
 from cyme.features.releases.attached.stranded_queues import FRESH_S, StrandedQueues
 from cyme.features.releases.attached.use_cases import Verdicts
@@ -67,7 +67,7 @@ def latest(shop, group="a"):
 
 
 class Watch:
-    """The duty with real writers. A trial stays open unless its group is among ``passing``."""
+    """The loop with real writers. A trial stays open unless its group is among ``passing``."""
 
     def __init__(self, shop):
         self.workers = [replace(WORKER, asked_at=NOW)]
@@ -93,7 +93,7 @@ class Watch:
         self.monitor = double(QueueMonitor, **{"polled.return_value": []})
         writer = ReleaseWriter(shop.context, shop.service.statuses)
         self.writer = GroupReleaseWriter(shop.context, writer)
-        self.duty = AttachedReleases(
+        self.loop = AttachedReleases(
             shop.context,
             self.facts,
             writer,
@@ -105,10 +105,10 @@ class Watch:
             self.monitor,
             double(Outlines, **{"review.return_value": Review()}),
         )
-        self.step = self.duty.step
+        self.step = self.loop.step
         self.stranded = double(StrandedQueues, **{"of.return_value": {}})
         self._verdicts = Verdicts(
-            shop.context, self.facts, writer, self.watched, self.duty, self.stranded
+            shop.context, self.facts, writer, self.watched, self.loop, self.stranded
         )
 
     def next_step(self, trial, *_, **__):
@@ -122,7 +122,7 @@ class Watch:
 def watch(shop, monkeypatch):
     shop.admin.instances.delete("w1")
     watch = Watch(shop)
-    monkeypatch.setattr(duty, "next_step", watch.next_step)
+    monkeypatch.setattr(loop, "next_step", watch.next_step)
     return watch
 
 
@@ -144,14 +144,14 @@ def test_the_first_name_has_no_trial_although_cyme_has_deployed_the_app_before(s
 def test_only_a_running_worker_occupies_a_group(watch):
     watch.workers = [WORKER, replace(ENDED, group="b")]
     watch.step()
-    assert watch.duty.occupied_at("shop") == {"a": NOW}
+    assert watch.loop.occupied_at("shop") == {"a": NOW}
 
 
 def test_an_empty_group_that_is_not_stored_is_forgotten(watch):
     watch.step()
     watch.workers = []
     watch.step()
-    assert watch.duty.occupied_at("shop") == {}
+    assert watch.loop.occupied_at("shop") == {}
 
 
 @pytest.mark.parametrize(

@@ -6,14 +6,14 @@ from cyme.features.releases.waiting_messages import WaitingMessages
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.open_tasks import OpenTask
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import double, spy
 from tests.features.releases.test_group_steps import WORKER
 from tests.features.shop import NOW
 
-SEEN = TaskSighting(uuid="a", name="mail", at=NOW, state="RECEIVED", worker="w@h", queue="orders")
+SEEN = TaskSnapshot(uuid="a", name="mail", at=NOW, state="RECEIVED", worker="w@h", queue="orders")
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from cyme.errors import (
 from cyme.features.retrying.rules import RerunOptions
 from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.tasks import CallShape, KeptChord, KeptDetails
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.late_branches import note_late
 from cyme.text.arguments import Unmasked
 from cyme.text.corrections import Correction
@@ -126,7 +126,7 @@ def test_a_retry_offers_to_send_a_task_anew_and_does_it_only_when_asked(house):
 
 
 def test_a_retry_does_not_list_the_workers_for_each_task(house):
-    failed = [TaskSighting(uuid=it, name="pay", app="shop", state="FAILURE") for it in "bcde"]
+    failed = [TaskSnapshot(uuid=it, name="pay", app="shop", state="FAILURE") for it in "bcde"]
     stub(house.service.task_reports, "matching", return_value=failed)
     surveyed = spy(house.service.running_workers, "surveyed")
     assert retry_all(house, RerunOptions()).matched == len(failed)

@@ -11,8 +11,8 @@ from cyme.features.workers.use_cases import Workers
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, RunningWorker
 from cyme.models.tasks import KeptDetails
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 from tests.controller.house import BROKER
@@ -43,7 +43,7 @@ def facts(house, reports, workers):
 
 def test_a_cancelled_task_or_group_is_not_selected(facts, reports):
     groups = {"a": None, "cancelled": None, "member": "cancelled"}
-    reports.matching.return_value = [TaskSighting(uuid=it, group=groups[it]) for it in groups]
+    reports.matching.return_value = [TaskSnapshot(uuid=it, group=groups[it]) for it in groups]
     selection = facts.select(EVERY)
     assert (list(selection.tasks), selection.cancelled, selection.note) == (["a"], 2, "")
     assert facts.select(TaskFilter(states=("SUCCESS",))) == Selection({}, 0, set(), "", False)
@@ -78,7 +78,7 @@ def test_the_token_of_an_app_leaves_a_message_that_may_be_of_another(house, fact
 
 
 def test_a_task_that_fails_during_a_retry_is_not_part_of_it(facts, reports):
-    reports.sightings.return_value, reports.without_news.return_value = {}, {"certain"}
+    reports.snapshots.return_value, reports.without_news.return_value = {}, {"certain"}
     failed_at = {"certain": 8.0, "in doubt": 9.0, "at the start": 10.0, "later": 11.0}
     tasks = [FailedTask(uuid, at, None) for uuid, at in failed_at.items()]
     assert facts.unreported(10.0, tasks) == {"certain": True, "in doubt": False}
@@ -106,7 +106,7 @@ def test_a_filter_is_narrowed_to_the_apps_that_use_a_broker(house, facts):
 
 
 def test_no_branch_is_asked_for_news_if_events_report_all_failures(facts, reports):
-    reports.sightings.return_value = {"a": TaskSighting(uuid="a", state="FAILURE")}
+    reports.snapshots.return_value = {"a": TaskSnapshot(uuid="a", state="FAILURE")}
     assert facts.unreported(10.0, [FailedTask("a", 8.0, None)]) == {}
     reports.without_news.assert_not_called()
 

@@ -9,8 +9,8 @@ from cyme.features.review.rules.inputs import BeatEntry, ReviewFacts
 from cyme.features.review.samples import Samples
 from cyme.models.application import Application
 from cyme.models.task_events import WorkerEvent
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.doubles import double
@@ -82,7 +82,7 @@ def test_the_workers_that_have_begun_a_task_stand_for_it(gather):
 def test_after_a_restart_the_earlier_runs_choose_the_workers(gather):
     second = worker(name="w2")
     node = second.facts.model.node
-    ran = TaskSighting(
+    ran = TaskSnapshot(
         uuid="a", name="mail", app="shop", at=NOW, state="SUCCESS", worker=node, received_at=NOW
     )
     assert names(gather(worker(), second, runs=[ran])) == ["w2"]

@@ -6,12 +6,12 @@ from cyme.features.review.rules.inputs import Retried
 from cyme.features.review.samples import FOLLOWERS_S, Samples, run_of
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.monitoring.accounts.periods import all_run_times
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.doubles import double
 from tests.rules.review.builders import Past
 
-SEEN = TaskSighting(uuid="a", name="mail", at=9.0, state="FAILURE", worker="w1", started_at=8.0)
+SEEN = TaskSnapshot(uuid="a", name="mail", at=9.0, state="FAILURE", worker="w1", started_at=8.0)
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def test_only_retried_tasks_that_are_still_stored_have_attempts(reports):
     retried = replace(SEEN, retries=1)
     at_once = replace(SEEN, uuid="b")
     reports.recent.side_effect = [[], [retried, at_once, replace(retried, uuid="forgotten")]]
-    reports.sightings.return_value = {"a": retried, "b": at_once}
+    reports.snapshots.return_value = {"a": retried, "b": at_once}
     assert Samples(reports).retried([Past().runs(1).account]) == {
         ("shop", "mail"): [Retried([(8.0, 9.0)], has_failed=True, left_out=1)]
     }

@@ -50,7 +50,7 @@ def test_a_mark_stays_unless_its_instance_is_known_to_be_deleted(shop, kind):
 def test_a_question_that_races_with_the_deletion_of_the_policy_is_to_be_repeated(shop):
     shop.operator.scaling.put("shop", {"max": 3})
     scaler = shop.service.scaler
-    stub(scaler.duty, "watch", side_effect=lambda _app: shop.operator.scaling.delete("shop"))
+    stub(scaler.loop, "watch", side_effect=lambda _app: shop.operator.scaling.delete("shop"))
     with pytest.raises(Unavailable, match="just changed by another request"):
         scaler.status("shop", timeout_s=5.0)
 

@@ -230,11 +230,11 @@ def test_all_branches_agree_on_the_decider_and_on_its_successor(three):
     three["b1"].declare("orders")
     three["b1"].operator.scaling.put("shop", {"min": 3, "max": 3})
     three.gossip()
-    (first,) = {house.service.scaler.duty.in_charge("shop") for house in three}
+    (first,) = {house.service.scaler.loop.in_charge("shop") for house in three}
     others = [house for house in three if house is not three[first]]
     three[first].load.failure = BrokerUnavailable("It cannot be reached from here.")
     look(three[first])
-    (second,) = {house.service.scaler.duty.in_charge("shop") for house in others}
+    (second,) = {house.service.scaler.loop.in_charge("shop") for house in others}
     assert second != first
     look(three[second])
     three.gossip()

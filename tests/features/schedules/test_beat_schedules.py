@@ -8,7 +8,7 @@ from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
 from cyme.features.schedules.rules.beat_entries import missed_run
 from cyme.models.application import Application
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.controller.house import House
 from tests.doubles import stub
@@ -56,7 +56,7 @@ def test_runs_go_on_from_where_beat_has_stopped(house):
 
 def test_a_run_that_the_history_has_is_not_sent_again(house):
     house.tasks.beat = beat_with(entry(since=house.now - 90))
-    run = TaskSighting(uuid="u1", state="SUCCESS", at=house.now - 29, received_at=house.now - 30)
+    run = TaskSnapshot(uuid="u1", state="SUCCESS", at=house.now - 29, received_at=house.now - 30)
     house.service.task_reports.recent = lambda *_, **__: [run]
     assert [each.missed for each in take_over(house, dry_run=True)] == [None]
     assert [each.missed for each in take_over(house)] == [None]

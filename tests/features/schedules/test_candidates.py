@@ -5,7 +5,7 @@ from unittest.mock import create_autospec
 import pytest
 
 from cyme.brokers.keys import broker_key
-from cyme.features.schedules import duty
+from cyme.features.schedules import loop
 from cyme.features.schedules.broker_schedules import BrokerSchedules
 from cyme.features.schedules.rules.timetable import LATE_S_MAX
 from cyme.models.application import Application
@@ -30,13 +30,13 @@ def candidates(monkeypatch):
         made.append(new)
         return new
 
-    monkeypatch.setattr(duty, "BrokerSchedules", candidate)
+    monkeypatch.setattr(loop, "BrokerSchedules", candidate)
     return made
 
 
 @pytest.fixture
 def ground(candidates, monkeypatch):
-    monkeypatch.setattr(duty.PeriodicTask, "start", create_autospec(duty.PeriodicTask.start))
+    monkeypatch.setattr(loop.PeriodicTask, "start", create_autospec(loop.PeriodicTask.start))
     ground = Ground()
     ground.scheduler.start()
     yield ground
@@ -67,7 +67,7 @@ def test_only_a_reachable_app_with_schedules_needs_a_lease(ground, candidates):
 
 
 def test_an_app_beyond_the_number_of_brokers_is_reported(ground, monkeypatch):
-    monkeypatch.setattr(duty, "BROKERS_MAX", 1)
+    monkeypatch.setattr(loop, "BROKERS_MAX", 1)
     judge(ground, app(OLD), schedule(), app(NEW, "tours"), schedule(app="tours"))
     assert [each.app for each in ground.scheduler.unsent()] == ["tours"]
 
@@ -101,9 +101,9 @@ def test_only_the_branch_that_sends_keeps_an_application_loaded(ground, candidat
 @pytest.mark.parametrize(
     ("ranking", "pause_s"),
     [
-        (["b1", "b2"], duty.LEASE_REQUEST_PERIOD_S),
-        (["b2", "b1"], 2 * duty.LEASE_REQUEST_PERIOD_S),
-        (["b2", "b3", "b4"], duty.LEASE_REQUEST_PERIOD_S_MAX),
+        (["b1", "b2"], loop.LEASE_REQUEST_PERIOD_S),
+        (["b2", "b1"], 2 * loop.LEASE_REQUEST_PERIOD_S),
+        (["b2", "b3", "b4"], loop.LEASE_REQUEST_PERIOD_S_MAX),
     ],
 )
 def test_the_first_branch_asks_most_often(ground, candidates, ranking, pause_s):

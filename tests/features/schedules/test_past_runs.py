@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.schedules.rules.timetable import Run
 from cyme.features.schedules.runs import PastRun
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from tests.controller.house import BROKER
 from tests.doubles import stub
 from tests.features.schedules import test_schedules
@@ -19,14 +19,14 @@ def made(house):
 
 
 def with_states(house, states):
-    def sightings(ids, **_):
-        return {it: TaskSighting(uuid=it, state=states[it]) for it in ids if it in states}
+    def snapshots(ids, **_):
+        return {it: TaskSnapshot(uuid=it, state=states[it]) for it in ids if it in states}
 
-    return stub(house.service.task_reports, "sightings", side_effect=sightings)
+    return stub(house.service.task_reports, "snapshots", side_effect=snapshots)
 
 
 def past(due, state):
-    return PastRun(due=due, uuid=str(due), task=TaskSighting(uuid=str(due), state=state))
+    return PastRun(due=due, uuid=str(due), task=TaskSnapshot(uuid=str(due), state=state))
 
 
 def test_the_last_success_may_be_one_of_the_last_runs(house, made):

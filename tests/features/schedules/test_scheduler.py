@@ -8,8 +8,8 @@ import pytest
 from cyme.errors import NotSupported
 from cyme.events.log import Journal
 from cyme.features.schedules import broker_schedules
-from cyme.features.schedules import duty as scheduler
-from cyme.features.schedules.duty import Scheduler
+from cyme.features.schedules import loop as scheduler
+from cyme.features.schedules.loop import Scheduler
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.models.application import no_application
 from cyme.models.branches import BranchInfo, BranchState

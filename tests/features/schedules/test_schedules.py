@@ -13,8 +13,8 @@ from cyme.models.branches import BranchInfo
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, prepared_task_of
 from cyme.models.records import BranchId
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.house import BROKER, OPERATOR, House
 from tests.controller.town import Town
@@ -76,7 +76,7 @@ def test_the_last_success_is_found_behind_many_runs_and_those_of_another_schedul
     assert runs.last_success(made, last) is None
     own = Run(made, made.since + 120)
     successes = [
-        TaskSighting(uuid=run.id, state="SUCCESS", at=run.due + 900, received_at=run.due + 70)
+        TaskSnapshot(uuid=run.id, state="SUCCESS", at=run.due + 900, received_at=run.due + 70)
         for run in (Run(other, other.since + 600), own, Run(made, made.since + 60))
     ]
     monkeypatch.setattr(house.service.task_reports, "recent", lambda _wanted: successes)
@@ -189,10 +189,10 @@ def test_a_run_overlaps_with_the_last_one_that_was_sent_whatever_was_left_out_si
     made = put(house, {**EACH_MINUTE, "overlap": "skip"})
     first, second, third = (Run(made, made.since + 60 * number) for number in (1, 2, 3))
     house.clock.advance(190.0)
-    going = {first.id: TaskSighting(uuid=first.id, state="STARTED")}
+    going = {first.id: TaskSnapshot(uuid=first.id, state="STARTED")}
     monkeypatch.setattr(
         house.service.task_reports,
-        "sightings",
+        "snapshots",
         lambda ids, timeout_s: {uuid: task for uuid, task in going.items() if uuid in ids},
     )
     for run in (second, third):
@@ -224,8 +224,8 @@ def test_a_run_of_which_nothing_was_heard_for_long_is_asked_for(
     house.inspections.answers = answers
     made = put(house, {**EACH_MINUTE, "overlap": "skip"})
     run, now = Run(made, made.since + 60), house.clock.wall()
-    known = {"run": TaskSighting(uuid="run", state="STARTED", instance="w1", at=now)}
-    monkeypatch.setattr(house.service.task_reports, "sightings", lambda ids, timeout_s: known)
+    known = {"run": TaskSnapshot(uuid="run", state="STARTED", instance="w1", at=now)}
+    monkeypatch.setattr(house.service.task_reports, "snapshots", lambda ids, timeout_s: known)
     monkeypatch.setattr(house.service.schedule_runs, "_before", lambda run: ["run"])
     overlapping = house.service.schedule_runs.overlapping
     assert overlapping([run]) == {run.id}

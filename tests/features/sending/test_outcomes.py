@@ -9,7 +9,7 @@ from cyme.models.application import Application
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import PENDING, TaskOutcome, TaskState
 from cyme.monitoring.attempts.heard import WHY_LOST
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from tests.doubles import double, stub
 from tests.support import WALL_S
 
@@ -43,7 +43,7 @@ def house(town):
 )
 def test_events_correct_only_an_outdated_outcome(house, stored, seen, expected):
     stub(house.tasks, "outcome", side_effect=stored)
-    house.service.task_reports.find = lambda uuid: TaskSighting(uuid=uuid, **seen)
+    house.service.task_reports.find = lambda uuid: TaskSnapshot(uuid=uuid, **seen)
     assert house.viewer.tasks.outcome("plain", "t") == expected
 
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec import structs
 
 from cyme.errors import NotFound
-from cyme.features.settling.duty import LOOK_PERIOD_S, UNREAD_S
+from cyme.features.settling.loop import LOOK_PERIOD_S, UNREAD_S
 from cyme.models.branches import BranchState
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
@@ -211,7 +211,7 @@ def test_no_outcome_is_unknown_beside_a_branch_that_lacks_that_state(town):
 def test_an_end_that_another_leader_has_heard_counts(town):
     listening = after_a_gap(town)
     other, _ = elsewhere(town)
-    ended = RecentTasks().take(task_event("failed", after_s=1, node="w1@b2")).sighting()
+    ended = RecentTasks().take(task_event("failed", after_s=1, node="w1@b2")).snapshot()
     stub(other.service.telemetry.known, "find", return_value=[ended])
     assert polled(listening) == ["FAILURE"]
     assert listening.service.telemetry.known.seen("u1") is None

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.features.settling import duty
-from cyme.features.settling.duty import LOOK_PERIOD_S, STORED_PERIOD_S
+from cyme.features.settling import loop
+from cyme.features.settling.loop import LOOK_PERIOD_S, STORED_PERIOD_S
 from cyme.models.inspection import Failure, HeldTask, OwnCount, WorkerAnswer
 from cyme.models.task_events import Statement, WorkerEvent
 from cyme.monitoring.attempts.states import WhyUnknown
@@ -266,7 +266,7 @@ def test_the_next_run_of_a_watch_settles_what_the_history_has_left_open(tmp_path
 def test_the_history_is_searched_until_it_is_loaded_from_the_store(tmp_path, monkeypatch):
     watch = Watch(tmp_path)
     searches = []
-    monkeypatch.setattr(duty, "stored_tasks", lambda *_: searches.append(1) or ())
+    monkeypatch.setattr(loop, "stored_tasks", lambda *_: searches.append(1) or ())
     spans = [Span(0.0, 1.0, "not-loaded")]
     monkeypatch.setattr(watch.service.telemetry.queries, "spans", lambda **_: (spans, True))
     watch.clock.advance(STORED_PERIOD_S)

@@ -2,10 +2,10 @@
 
 from cyme.features.tasks.outcomes import masked_outcome
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.text.arguments import ArgumentMask
 
-SEEN = TaskSighting(uuid="id", kwargs="{'token': '********'}", exception="E('********')")
+SEEN = TaskSnapshot(uuid="id", kwargs="{'token': '********'}", exception="E('********')")
 
 
 def test_the_events_replace_an_answer_that_may_repeat_a_secret():

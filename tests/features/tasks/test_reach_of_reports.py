@@ -3,10 +3,10 @@
 import pytest
 
 from cyme.models.branches import BranchState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.listing.filters import TaskCount, TaskFilter, WorkerLocation
 from cyme.monitoring.listing.orders import TaskOrder
-from cyme.monitoring.vitals import TaskSighting
 from tests.controller.house import BROKER
 from tests.doubles import stub
 from tests.features.shop import made_shop  # noqa: F401 - a fixture
@@ -94,7 +94,7 @@ def test_no_branch_is_asked_for_gaps_if_no_arguments_are_recorded(town):
     ],
 )
 def test_missing_arguments_are_explained(house, task, why):
-    assert why in house.service.task_reports.why_without_values(TaskSighting(uuid="a", **task))
+    assert why in house.service.task_reports.why_without_values(TaskSnapshot(uuid="a", **task))
 
 
 @pytest.mark.parametrize(("is_shown", "apps"), [(True, []), (False, ["shop"])])

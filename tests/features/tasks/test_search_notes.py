@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.features.tasks.reach import note_on_gaps, note_on_waiting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.vitals import TaskSighting
 from tests.features.shop import row
 
 QUEUES = [row("mail", 1), row("empty"), row("stray", 1, app=""), row("posts", 1, app="blog")]
@@ -12,7 +12,7 @@ QUEUES = [row("mail", 1), row("empty"), row("stray", 1, app=""), row("posts", 1,
 
 def test_only_tasks_with_gaps_get_a_note():
     assert note_on_gaps([]) is None
-    assert note_on_gaps([TaskSighting(uuid="a", name="pay")]).endswith("only in part: pay.")
+    assert note_on_gaps([TaskSnapshot(uuid="a", name="pay")]).endswith("only in part: pay.")
 
 
 @pytest.mark.parametrize(

@@ -90,7 +90,7 @@ def test_a_task_of_a_silent_branch_is_not_reported_as_unknown(shop, fault):
     getattr(shop, fault).add(silent)
     with pytest.raises(Unavailable, match=f"history of {silent} did not answer"):
         reports.find("u1")
-    assert reports.sighting("u1") is None
+    assert reports.snapshot("u1") is None
     gone(shop, leader)
     with pytest.raises(NotFound, match="periods that the history lacks"):
         reports.find("u1")

@@ -51,9 +51,9 @@ def test_any_branch_shows_the_tasks_that_were_seen_lately(town):
     assert recent(other, limit=2) == ["u4", "u3"]
     assert recent(other, apps=("shop",), instances=("w1",), text="ADD") == recent(listening)
     assert recent(other, apps=("mail",)) == []
-    sighting = other.service.task_reports.find("u3")
-    assert (sighting.app, sighting.instance, sighting.state) == ("shop", "w1", "SUCCESS")
-    assert (sighting.queue, sighting.runtime_s, sighting.name) == ("q", 0.5, "add")
+    snapshot = other.service.task_reports.find("u3")
+    assert (snapshot.app, snapshot.instance, snapshot.state) == ("shop", "w1", "SUCCESS")
+    assert (snapshot.queue, snapshot.runtime_s, snapshot.name) == ("q", 0.5, "add")
 
 
 def test_a_task_that_nobody_saw_is_not_found(town):
@@ -99,10 +99,10 @@ def test_a_queued_url_is_seen_before_a_worker_takes_it(town):
     for house in town.houses.values():
         uuid = send(house)
         eventually(lambda uuid=uuid: uuid in recent(town["b1"]))  # type: ignore[misc]
-        sighting = town["b2"].service.task_reports.find(uuid)
-        assert (sighting.state, sighting.app, sighting.queue) == ("PENDING", "shop", "q")
-        assert sighting.url == "http://host/path"
-        assert "hush" not in repr(sighting)
+        snapshot = town["b2"].service.task_reports.find(uuid)
+        assert (snapshot.state, snapshot.app, snapshot.queue) == ("PENDING", "shop", "q")
+        assert snapshot.url == "http://host/path"
+        assert "hush" not in repr(snapshot)
     listening, _ = collector(town)
     (ledger,) = listening.service.telemetry.collecting.ledgers().values()
     assert {each.worker for each in ledger.metrics.counts()} == {"cyme@b1", "cyme@b2", "cyme@b3"}

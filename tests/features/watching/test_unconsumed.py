@@ -7,7 +7,7 @@ from cyme.features.watching.unconsumed import UnconsumedQueues
 from cyme.models.inspection import WATCH_SIGN, StrayQueue
 from tests.doubles import stub
 from tests.features.shop import row
-from tests.features.watching.test_duty import BILLING, join, queues_of, step
+from tests.features.watching.test_loop import BILLING, join, queues_of, step
 from tests.features.workers.fleet import watched  # noqa: F401 - a fixture
 
 

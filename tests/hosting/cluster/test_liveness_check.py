@@ -12,7 +12,7 @@ from cyme.brokers.monitors import Brokers
 from cyme.events.log import Journal
 from cyme.hosting.cluster import liveness_check as examiner_module
 from cyme.hosting.cluster.liveness_check import POLLS, LivenessCheck
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.models.application import no_application
 from cyme.models.records import EPOCH_STAMP, App, Broker, Instance, ReleaseState
 from cyme.models.records import WorkerSpec as Spec
@@ -90,19 +90,19 @@ def instance(name="w1", **spec):
 
 
 def test_an_instance_whose_worker_is_silent_on_its_broker_is_free(scene):
-    assert scene.examiner.examine(instance()) == (Verdict.FREE, "")
+    assert scene.examiner.examine(instance()) == (Availability.FREE, "")
     assert scene.questions() == [("w1@b2",)] * POLLS
 
 
 def test_on_a_relayed_broker_silence_proves_nothing(scene):
     verdict = scene.examiner.examine(instance(broker=Broker("sqs://")))
-    assert verdict == (Verdict.FREE, "its worker cannot be asked")
+    assert verdict == (Availability.FREE, "its worker cannot be asked")
 
 
 def test_a_worker_that_answers_is_alive(scene):
     scene.runs("w1")
     verdict, why = scene.examiner.examine(instance())
-    assert verdict is Verdict.ALIVE
+    assert verdict is Availability.ALIVE
     assert "w1@b2" in why
     assert "secret" not in why
     assert sorted(scene.controls.calls) == [("poll",), ("poll", "w1@b2")]  # one its watch's
@@ -117,19 +117,19 @@ def test_a_worker_that_answers_the_second_question_is_alive(scene):
         worker.answers = len(scene.questions()) > 1
 
     scene.controls.on_call = answer_next_time
-    assert scene.examiner.examine(instance())[0] is Verdict.ALIVE
+    assert scene.examiner.examine(instance())[0] is Availability.ALIVE
 
 
 def test_the_instance_s_own_broker_is_asked(scene):
     scene.runs("w1", broker=OTHER_BROKER)
-    assert scene.examiner.examine(instance())[0] is Verdict.FREE
-    assert scene.examiner.examine(instance(broker=OTHER_BROKER))[0] is Verdict.ALIVE
+    assert scene.examiner.examine(instance())[0] is Availability.FREE
+    assert scene.examiner.examine(instance(broker=OTHER_BROKER))[0] is Availability.ALIVE
 
 
 def test_a_broker_that_is_away_is_no_witness(scene):
     scene.controls.down.add(BROKER.url)
     verdict, why = scene.examiner.examine(instance())
-    assert verdict is Verdict.BROKER_AWAY
+    assert verdict is Availability.BROKER_AWAY
     assert "does not answer" in why
     assert "secret" not in why
 
@@ -139,12 +139,12 @@ def test_workers_have_time_to_follow_their_broker_when_it_comes_back(scene):
     scene.examiner.examine(instance())
     scene.controls.down.clear()
     verdict, why = scene.examiner.examine(instance())
-    assert verdict is Verdict.BROKER_AWAY
+    assert verdict is Availability.BROKER_AWAY
     assert "came back 0 s ago" in why
     scene.clock.advance(REVIVAL_S - 1)
-    assert scene.examiner.examine(instance())[0] is Verdict.BROKER_AWAY
+    assert scene.examiner.examine(instance())[0] is Availability.BROKER_AWAY
     scene.clock.advance(1)
-    assert scene.examiner.examine(instance())[0] is Verdict.FREE
+    assert scene.examiner.examine(instance())[0] is Availability.FREE
 
 
 def test_who_asks_the_same_broker_shares_the_questions(scene):
@@ -153,7 +153,11 @@ def test_who_asks_the_same_broker_shares_the_questions(scene):
         gevent.spawn(scene.examiner.examine, instance(name)) for name in ("w1", "w2", "w3")
     ]
     gevent.joinall(examinations, timeout=5)
-    assert [each.get()[0] for each in examinations] == [Verdict.FREE, Verdict.ALIVE, Verdict.FREE]
+    assert [each.get()[0] for each in examinations] == [
+        Availability.FREE,
+        Availability.ALIVE,
+        Availability.FREE,
+    ]
     assert scene.questions() == [("w1@b2", "w2@b2", "w3@b2"), ("w1@b2", "w3@b2")]
 
 
@@ -162,7 +166,7 @@ def test_an_instance_that_is_examined_twice_at_once_is_judged_twice(scene):
     names = ("w1", "w1", "w2", "w2")
     examinations = [gevent.spawn(scene.examiner.examine, instance(name)) for name in names]
     gevent.joinall(examinations, timeout=5)
-    free, alive = Verdict.FREE, Verdict.ALIVE
+    free, alive = Availability.FREE, Availability.ALIVE
     assert [each.get()[0] for each in examinations] == [free, free, alive, alive]
 
 
@@ -180,7 +184,7 @@ def test_who_comes_while_a_broker_is_asked_joins_the_next_round(scene):
     scene.controls.on_call = come_late
     scene.examiner.examine(instance("w1"))
     gevent.joinall(late, timeout=5)
-    assert [each.get()[0] for each in late] == [Verdict.FREE, Verdict.FREE]
+    assert [each.get()[0] for each in late] == [Availability.FREE, Availability.FREE]
     assert scene.questions() == [("w1@b2",)] * 2 + [("w2@b2", "w3@b2")] * 2
 
 
@@ -196,7 +200,7 @@ def test_nobody_waits_for_his_turn_for_ever(scene, monkeypatch):
     second = gevent.spawn(scene.examiner.examine, instance("w2"))
     verdict, why = second.get(timeout=5)
     first.kill()
-    assert verdict is Verdict.BROKER_AWAY
+    assert verdict is Availability.BROKER_AWAY
     assert "too busy" in why
 
 
@@ -217,7 +221,7 @@ def test_nothing_is_kept_of_brokers_that_are_asked_no_more(scene):
 def test_a_machine_that_lacks_something_is_unfit(scene, missing, spec):
     scene.machine.missing.add(missing)
     verdict, why = scene.examiner.examine(replace(instance(), spec=spec))
-    assert verdict is Verdict.UNFIT
+    assert verdict is Availability.UNFIT
     assert missing in why
     assert scene.questions() == []
 
@@ -226,13 +230,13 @@ def test_a_machine_needs_the_directory_that_a_release_gives_to_the_instance(scen
     scene.records.merge([deploy(app=APP, state=ReleaseState.FIRST, first="w1")], 5)
     scene.machine.missing.add(NEW.workdir)
     verdict, why = scene.examiner.examine(instance("w1"))
-    assert (verdict, NEW.workdir in why) == (Verdict.UNFIT, True)
-    assert scene.examiner.examine(instance("w2"))[0] is Verdict.FREE
+    assert (verdict, NEW.workdir in why) == (Availability.UNFIT, True)
+    assert scene.examiner.examine(instance("w2"))[0] is Availability.FREE
 
 
 def test_an_app_that_is_not_known_cannot_be_run(scene):
     verdict, why = scene.examiner.examine(replace(instance(), app="gone"))
-    assert verdict is Verdict.UNFIT
+    assert verdict is Availability.UNFIT
     assert "'gone'" in why
 
 
@@ -240,11 +244,11 @@ def test_a_broker_too_many_cannot_be_used(scene, monkeypatch):
     monkeypatch.setattr(monitors, "BROKERS_MAX", 1)
     scene.brokers.monitor_of(OTHER_BROKER)
     verdict, why = scene.examiner.examine(instance())
-    assert verdict is Verdict.UNFIT
+    assert verdict is Availability.UNFIT
     assert "another branch" in why
 
 
 def test_only_its_own_machine_takes_an_instance_on_an_embedded_broker(scene):
     orphan = instance(broker=Broker(f"redis://:{'x' * 43}@127.0.0.1:21000/0"))
-    assert scene.examiner.examine(orphan)[0] is Verdict.UNFIT
-    assert scene.examiner.examine(replace(orphan, owner="neighbour"))[0] is Verdict.FREE
+    assert scene.examiner.examine(orphan)[0] is Availability.UNFIT
+    assert scene.examiner.examine(replace(orphan, owner="neighbour"))[0] is Availability.FREE

@@ -11,7 +11,7 @@ from cyme.hosting.deploys import checks as release_checks
 from cyme.hosting.deploys.checks import RETRY_S_MAX, ReleaseChecks
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.hosting.deploys.facts import ReleaseFacts
-from cyme.hosting.deploys.gate import Gate
+from cyme.hosting.deploys.gate import ReleaseGate
 from cyme.models.records import ReleaseState, WorkerSpec
 from tests.doubles import double
 
@@ -30,7 +30,7 @@ class Work:
         facts = ReleaseFacts(
             shop.context, shop.service.task_reports, shop.supervisor, shop.controls
         )
-        gate = double(Gate, runs=self._runs)
+        gate = double(ReleaseGate, runs=self._runs)
         self.checks = ReleaseChecks(
             shop.context, facts, self.checker, gate, shop.supervisor, self.known
         )

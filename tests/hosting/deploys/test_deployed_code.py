@@ -17,9 +17,9 @@ from cyme.models.records import BrokerOptions, ReleaseState
 from cyme.models.releases import COMPARISON, OPEN, CodeLocation, RolloutOptions
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import Unmasked
 from cyme.values import replace
 from tests.controller.house import BROKER
@@ -80,7 +80,7 @@ class Shop:
 
     @property
     def driver(self):
-        return self.town[self.town["b1"].service.hosting.release_driver.duty.in_charge("shop")]
+        return self.town[self.town["b1"].service.hosting.release_driver.loop.in_charge("shop")]
 
     def step(self):
         self.driver.service.hosting.release_driver.drive("shop")
@@ -357,7 +357,7 @@ def test_a_gate_is_repeated_if_its_broker_was_down(shop, monkeypatch):
             house.controls.changed_at = house.clock.monotonic()
 
     def find(uuid):
-        return TaskSighting(uuid=uuid, state="FAILURE" if uuid == sent[0] else "SUCCESS")
+        return TaskSnapshot(uuid=uuid, state="FAILURE" if uuid == sent[0] else "SUCCESS")
 
     monkeypatch.setattr(house.tasks, "send_by_application", send)
     monkeypatch.setattr(house.service.task_reports, "find", find)
@@ -368,7 +368,7 @@ def test_a_gate_whose_end_was_missed_is_judged_by_its_result(shop, monkeypatch):
     monkeypatch.setattr(gate, "GATE_POLL_S", 0.001)
     shop.deploy("v2", gate="selftest")
     house = shop.town[f"b{shop.until(ReleaseState.FIRST).first[1]}"]
-    missed = TaskSighting(uuid="gate", state="UNKNOWN", exception=WhyUnknown.UNHEARD)
+    missed = TaskSnapshot(uuid="gate", state="UNKNOWN", exception=WhyUnknown.UNHEARD)
     stored = TaskOutcome(state=TaskState.SUCCESS)
     monkeypatch.setattr(house.tasks, "send_by_application", lambda *_, **__: None)
     monkeypatch.setattr(house.service.task_reports, "find", lambda _: missed)
@@ -415,7 +415,7 @@ def test_a_gate_is_repeated_when_events_are_no_longer_dropped(shop, monkeypatch,
     sent = []
 
     def find(uuid):
-        return TaskSighting(uuid=uuid, state="STARTED" if uuid == sent[0] else "SUCCESS")
+        return TaskSnapshot(uuid=uuid, state="STARTED" if uuid == sent[0] else "SUCCESS")
 
     monkeypatch.setattr(house.tasks, "send_by_application", lambda _, it, **__: sent.append(it.id))
     monkeypatch.setattr(house.service.task_reports, "find", find)

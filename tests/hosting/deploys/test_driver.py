@@ -12,8 +12,8 @@ from cyme.features.releases.rules.blame import Health
 from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.features.releases.writer import ReleaseWriter
-from cyme.hosting.deploys import duty
-from cyme.hosting.deploys.duty import CUT_OFF, UNKNOWN_AUTHOR, ReleaseDriver
+from cyme.hosting.deploys import loop
+from cyme.hosting.deploys.loop import CUT_OFF, UNKNOWN_AUTHOR, ReleaseDriver
 from cyme.hosting.deploys.references import References
 from cyme.hosting.deploys.stand_ins import StandIns
 from cyme.hosting.deploys.trial_tasks import TrialTasks
@@ -23,7 +23,7 @@ from cyme.models.branches import BranchState
 from cyme.models.bundles import Build, CommandRun, Shipment, StepState
 from cyme.models.records import EPOCH_STAMP, ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import EVERYONE
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from cyme.values import replace
 from tests.doubles import double, recorder, stub
 from tests.features.shop import NOW
@@ -88,7 +88,7 @@ def begin(shop):
 def rule(monkeypatch):
     """Stands in for the rules, and decides to wait."""
     monkeypatch.setattr(
-        duty, "next_step", rule := recorder(duty.next_step, side_effect=lambda it, _: replace(it))
+        loop, "next_step", rule := recorder(loop.next_step, side_effect=lambda it, _: replace(it))
     )
     return rule
 
@@ -101,19 +101,19 @@ def driven(shop, driver):
 def test_an_open_release_is_watched_from_the_start_and_from_its_arrival(shop, driver, begin):
     begin("first")
     shop.admin.apps.put("blog", {})
-    driver.duty = double(Duty)
+    driver.loop = double(AppLoop)
     driver.start()
     begin("done", number=2)
     begin("checking", number=3)
-    assert driver.duty.watch.call_args_list == [call("shop")] * 2
+    assert driver.loop.watch.call_args_list == [call("shop")] * 2
 
 
 def test_an_ended_release_needs_a_driver_only_for_its_stand_ins(driver, parts, begin):
     begin("done")
-    assert not driver.duty.is_due("shop")
-    assert not driver.duty.is_due("unknown")
+    assert not driver.loop.is_due("shop")
+    assert not driver.loop.is_due("unknown")
     parts.stand_ins.of = lambda _app: ["shop-trial"]
-    assert driver.duty.is_due("shop")
+    assert driver.loop.is_due("shop")
 
 
 @pytest.mark.parametrize(
@@ -125,15 +125,15 @@ def test_the_releases_of_an_app_that_an_earlier_branch_deleted_are_removed(shop,
     shop.release(1)
     newer = [shop.release(n, app_stamp=it) for n, it in ((3, stamp.next(0, "b2")), (2, stamp))]
     shop.records.apply([replace(app, stamp=stamp, **change)])
-    assert driver.duty.is_due("shop")
+    assert driver.loop.is_due("shop")
     driver.drive("shop")
     assert list(shop.records.releases_of("shop")) == newer
 
 
 def test_only_a_branch_that_reaches_the_tasks_of_an_app_suits_as_its_driver(shop, driver):
     shop.context.embedded.reaches = lambda branch, _app: branch == "b2"
-    assert [driver.duty.suits(each, "shop") for each in ("b1", "b2")] == [False, True]
-    assert driver.duty.suits("b1", "without-instances")
+    assert [driver.loop.suits(each, "shop") for each in ("b1", "b2")] == [False, True]
+    assert driver.loop.suits("b1", "without-instances")
 
 
 def test_a_fenced_branch_neither_offers_to_drive_nor_writes(shop, driver, begin):

@@ -11,7 +11,7 @@ from cyme.hosting.deploys import gate
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.models.records import Broker, ReleaseState
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.worker_protocol.local_channel import RUN_COMMAND
 from tests.doubles import double
 
@@ -26,7 +26,7 @@ def first_look(shop, monkeypatch):
 
     def run(*, event=UNKNOWN, result=UNKNOWN):
         app = shop.records.app("shop")
-        runner = gate.Gate(
+        runner = gate.ReleaseGate(
             shop.context,
             shop.service.applications,
             double(CodeChecker, new_spec=lambda *_: app.spec),
@@ -46,7 +46,7 @@ def first_look(shop, monkeypatch):
 
 
 def test_a_gate_that_has_ended_by_its_events_needs_no_result(first_look):
-    failed = TaskSighting(uuid="1", state="FAILURE", exception="KeyError('user')")
+    failed = TaskSnapshot(uuid="1", state="FAILURE", exception="KeyError('user')")
     assert first_look(event=failed) == (True, "KeyError('user')")
 
 

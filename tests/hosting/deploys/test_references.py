@@ -14,7 +14,7 @@ from cyme.hosting.deploys.references import References
 from cyme.models.application import Application
 from cyme.models.records import ReleaseKind, ReleaseState
 from cyme.models.releases import COMPARISON
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.doubles import double
 
@@ -27,7 +27,7 @@ def review(shop):
         (name,) = wanted.names
         sent_at = shop.context.clock.wall() - {"mail": 0, "sms": 5, "receipt": 5}.get(name, 60)
         parent = "0" if name in {"receipt", "fax"} else None
-        return [TaskSighting(uuid="1", received_at=sent_at, parent=parent)]
+        return [TaskSnapshot(uuid="1", received_at=sent_at, parent=parent)]
 
     def waiting(_app, tasks):
         return [SimpleNamespace(task="pay")] if "pay" in tasks else []

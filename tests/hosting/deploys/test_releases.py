@@ -15,9 +15,9 @@ from cyme.models.releases import CodeLocation, RolloutOptions
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.worker_counts import Interval
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskCount
 from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.controller.town import Town
 from tests.rules.releases.sides import took
@@ -45,7 +45,7 @@ def town(monkeypatch):
 
 
 def driver(town, asked="b1"):
-    return town[asked].service.hosting.release_driver.duty.in_charge("shop")
+    return town[asked].service.hosting.release_driver.loop.in_charge("shop")
 
 
 def deploy(town, at="b1", gate=None, **changes):
@@ -221,7 +221,7 @@ def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events,
 
     def recent(wanted, **_):
         return [
-            TaskSighting(uuid=str(n), name="shop.charge", instance=by, state="STARTED", at=now)
+            TaskSnapshot(uuid=str(n), name="shop.charge", instance=by, state="STARTED", at=now)
             for n, by in enumerate([name] * events + [with_lost_end])
             if by in wanted.instances
         ]
@@ -271,7 +271,7 @@ def test_the_worker_is_asked_for_tasks_that_end_without_an_event(
 def test_the_last_task_of_the_earlier_worker_does_not_count_for_the_new_one(town, monkeypatch):
     house, first = on_trial(town)
     name, now = house.records.release("shop").first, house.clock.wall()
-    last = TaskSighting(uuid="1", instance=name, state="SUCCESS", at=now + 2, started_at=now + 1)
+    last = TaskSnapshot(uuid="1", instance=name, state="SUCCESS", at=now + 2, started_at=now + 1)
     monkeypatch.setattr(house.service.task_reports, "recent", lambda *_, **__: [last])
     first.supervisor.progress = lambda each: WorkerProgress(
         instance=each, is_current=True, up_s=60.0, started_at=now, start_took_s=10.0
@@ -365,7 +365,7 @@ def test_a_step_that_a_newer_release_has_overtaken_is_not_written(town, monkeypa
         meanwhile.extend(house.records.records())
         return replace(release, state=ReleaseState.DONE, reason="stale")
 
-    monkeypatch.setattr("cyme.hosting.deploys.duty.next_step", deploy_during_the_step)
+    monkeypatch.setattr("cyme.hosting.deploys.loop.next_step", deploy_during_the_step)
     deploy(town, pool="threads")
     assert driven(house, 1).number == 2
     assert list(house.records.records()) == meanwhile
@@ -376,7 +376,7 @@ def test_the_reason_and_the_doubts_of_a_step_show_no_secret(town, monkeypatch):
         error = "KeyError('hush-of-the-app', 'hush-of-w1')"
         return replace(release, state=ReleaseState.FAILED, reason=error, doubts=(error,))
 
-    monkeypatch.setattr("cyme.hosting.deploys.duty.next_step", quote_an_error)
+    monkeypatch.setattr("cyme.hosting.deploys.loop.next_step", quote_an_error)
     town["b1"].put("w1", env={"API_KEY": "hush-of-w1"})
     town.gossip()
     deploy(town, env={"API_KEY": "hush-of-the-app"})

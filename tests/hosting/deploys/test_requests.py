@@ -16,7 +16,7 @@ from cyme.models.branches import BranchState
 from cyme.models.bundles import CommandRun, Shipment
 from cyme.models.records import ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import STRANDING, RolloutOptions
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from cyme.values import replace
 from tests.doubles import double, recorder, stub
 from tests.features.shop import RABBIT
@@ -26,7 +26,7 @@ USUAL = RolloutOptions()
 
 @pytest.fixture
 def releases(shop):
-    shop.service.hosting.release_driver.duty = double(Duty, in_charge=lambda _app: "b1")
+    shop.service.hosting.release_driver.loop = double(AppLoop, in_charge=lambda _app: "b1")
     return shop.admin.hosting.releases
 
 
@@ -173,7 +173,7 @@ def test_the_release_of_a_stopped_app_waits_for_its_command(shop, releases):
 
 def test_a_deploy_that_cannot_work_is_not_sent_to_its_driver(shop, releases):
     shop.members.change("b2")
-    shop.service.hosting.release_driver.duty.in_charge = lambda _app: "b2"
+    shop.service.hosting.release_driver.loop.in_charge = lambda _app: "b2"
     with pytest.raises(InvalidRequest, match="colour"):
         releases.deploy("shop", {"colour": "red"}, USUAL)
     assert shop.members.forwarded == []

@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.features.releases.rules import errors, pace
-from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.features.releases.rules.hangs import TaskRun
 from cyme.features.releases.rules.task_comparison import Comparison, TrialWork
 from cyme.features.tasks.accounts import AccountReports
@@ -15,7 +15,7 @@ from cyme.hosting.deploys.trial_tasks import COMPARE_S, COUNT_S, TrialTasks
 from cyme.models.records import ReleaseKind, ReleaseState, Revision
 from cyme.models.workers import WorkerProgress
 from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
 from tests.doubles import double
 from tests.features.shop import NOW, RABBIT
@@ -60,7 +60,7 @@ class Trial:
     def runs(self, name, instance, since_s=10):
         at = NOW - since_s
         self.started.append(
-            TaskSighting(uuid=name, name=name, instance=instance, at=at, started_at=at)
+            TaskSnapshot(uuid=name, name=name, instance=instance, at=at, started_at=at)
         )
 
     def compare(self, groups=None, **changes):
@@ -70,7 +70,7 @@ class Trial:
             for each in instances
         )
         reports = {"b1": BranchReport(workers=workers)}
-        fleet = Fleet(driver="b1", instances=instances, reports=reports, groups=groups or {})
+        fleet = AppInstances(driver="b1", instances=instances, reports=reports, groups=groups or {})
         return self.tasks.compared(replace(self.release, **changes), fleet)
 
     def work(self, **changes):

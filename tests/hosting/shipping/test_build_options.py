@@ -8,7 +8,7 @@ from uv import find_uv_bin
 
 from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import Context
-from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.models.records import WorkerSpec

@@ -9,9 +9,9 @@ from msgspec import structs
 
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.hosting.shipping import duty
+from cyme.hosting.shipping import loop
 from cyme.hosting.shipping.blobs import Blobs
-from cyme.hosting.shipping.duty import RETRY_S_MIN, Builder
+from cyme.hosting.shipping.loop import RETRY_S_MIN, Builder
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.resolving import NO_LOCK
 from cyme.hosting.shipping.transfer import Transfers
@@ -21,9 +21,9 @@ from cyme.models.records import ReleaseState, Revision, WorkerSpec
 from cyme.values import replace
 from tests.doubles import double, recorder, stub
 from tests.features.shop import NOW
-from tests.hosting.shipping import test_duty
+from tests.hosting.shipping import test_loop
 
-disk = test_duty.disk
+disk = test_loop.disk
 
 EARLIER, RUNNING, NEXT, DIGEST = (each * 16 for each in "abcd")
 LOCK = structs.replace(NO_LOCK, other_extras={"images": ["pillow"]})
@@ -41,9 +41,9 @@ def parts(tmp_path):
 
 @pytest.fixture
 def builder(shop, parts, disk, monkeypatch):
-    monkeypatch.setattr(duty, "time", shop.clock)
-    monkeypatch.setattr(duty, "QUICK_BUILD_WAIT_S", 60.0)
-    monkeypatch.setattr(duty, "PeriodicTask", recorder(duty.PeriodicTask, return_value=parts.loop))
+    monkeypatch.setattr(loop, "time", shop.clock)
+    monkeypatch.setattr(loop, "QUICK_BUILD_WAIT_S", 60.0)
+    monkeypatch.setattr(loop, "PeriodicTask", recorder(loop.PeriodicTask, return_value=parts.loop))
     shop.records.apply([with_bundle(shop, RUNNING)])
     builder = Builder(shop.context, parts.blobs, parts.transfers, disk, shop.known)
     yield builder
@@ -92,7 +92,7 @@ def test_a_build_fetches_the_lock_and_the_archive(shop, build, parts, disk, tmp_
 def test_a_slow_transfer_shows_its_progress_and_does_not_begin_again(
     shop, build, parts, monkeypatch
 ):
-    monkeypatch.setattr(duty, "QUICK_BUILD_WAIT_S", 0.0)
+    monkeypatch.setattr(loop, "QUICK_BUILD_WAIT_S", 0.0)
     parts.transfers.fetch.side_effect = lambda _digest, show: show(997, 1000) or Event().wait()
     for number in (1, 2):
         report = build(release_of(shop, number=number, created_at=NOW + number))

@@ -9,7 +9,7 @@ from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories
-from cyme.hosting.shipping.duty import Builder
+from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.models.branches import BranchInfo
 from cyme.models.records import WorkerSpec

@@ -8,8 +8,8 @@ from cyme.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories
-from cyme.hosting.shipping.duty import Builder
 from cyme.hosting.shipping.locks import Lock
+from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.tools import Tools
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.interpreter.programs import Interpreter

@@ -10,7 +10,7 @@ from cyme.brokers.monitors import Brokers
 from cyme.events.log import Journal
 from cyme.hosting.supervisor.managed_instances import ManagedInstances
 from cyme.hosting.supervisor.memory_monitor import MemoryMonitor
-from cyme.hosting.supervisor.rules.state import Policy, RestartPolicy
+from cyme.hosting.supervisor.rules.state import RestartPolicy, Timeouts
 from cyme.hosting.supervisor.supervisor import Supervisor
 from cyme.hosting.supervisor.turns import RestartTurns
 from cyme.models.access import Caller, Role
@@ -50,7 +50,7 @@ BRANCH = BranchId("branch1")
 OTHER = BranchId("branch2")
 APP = App(name=AppName("foo"), spec=WorkerSpec(broker=BROKER), stamp=EPOCH_STAMP)
 
-POLICY = Policy(
+POLICY = Timeouts(
     start_timeout_s=30,
     stop_timeout_s=20,
     kill_timeout_s=5,

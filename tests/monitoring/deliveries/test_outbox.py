@@ -5,7 +5,7 @@ import pytest
 
 from cyme.monitoring.deliveries import outbox
 from cyme.monitoring.deliveries.http_sender import NotTaken
-from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.monitoring.deliveries.outbox import DeliveryQueue
 from tests.waiting import eventually, replace_own_sleep
 
 REFUSED = NotTaken("it answers 404", is_final=True)
@@ -43,7 +43,7 @@ def pauses(monkeypatch):
 
 @pytest.fixture
 def box(target, pauses):
-    box = Outbox(target)
+    box = DeliveryQueue(target)
     box.start()
     yield box
     box.stop(0.0)
@@ -110,7 +110,7 @@ def test_a_bug_in_one_delivery_does_not_keep_the_others(box, target, caplog):
 
 
 def test_the_end_waits_a_while_for_what_is_under_way(target, pauses, caplog):
-    box = Outbox(target)
+    box = DeliveryQueue(target)
     target.answers = [0.05]
     box.start()
     box.put("a", b"")
@@ -131,7 +131,7 @@ def test_pauses_grow_and_differ_by_chance(target, monkeypatch):
     target.answers = [FAILED] * 11
     chances = iter([0.0, 1.0] * 10)
     monkeypatch.setattr(outbox.random, "random", lambda: next(chances))
-    box = Outbox(target)
+    box = DeliveryQueue(target)
     box.put("a", b"")
     box._deliver_all()
     assert slept == [1, 1, 4, 4, 16, 16, 64, 64, 256, 150, 300]
@@ -141,7 +141,7 @@ def test_retry_after_counts_up_to_a_limit(target, monkeypatch):
     slept = []
     replace_own_sleep(monkeypatch, slept.append)
     target.answers = [NotTaken("it answers 429", retry_after_s=each) for each in (40.0, 1e9)]
-    box = Outbox(target, keeps_order=False)
+    box = DeliveryQueue(target, keeps_order=False)
     box.put("a", b"")
     box._deliver_all()
     assert slept == [40.0, outbox.RETRY_AFTER_S_MAX]
@@ -149,7 +149,7 @@ def test_retry_after_counts_up_to_a_limit(target, monkeypatch):
 
 def test_without_order_a_request_that_fails_holds_up_no_other(target, pauses):
     target.answers = [FAILED, None, FAILED, None]
-    box = Outbox(target, keeps_order=False)
+    box = DeliveryQueue(target, keeps_order=False)
     box.put("a", b"")
     box.put("b", b"")
     box._deliver_all()
@@ -168,7 +168,7 @@ def test_without_order_only_a_new_request_ends_the_pause_of_an_old_one(target, m
     monkeypatch.setattr(outbox, "PAUSE_S_FIRST", 3600.0)
     replace_own_sleep(monkeypatch, sleep)
     target.answers = [FAILED]
-    box = Outbox(target, keeps_order=False)
+    box = DeliveryQueue(target, keeps_order=False)
     box.put("old", b"")
     box._deliver_all()
     assert [delivery for delivery, _ in target.seen] == ["old", "new", "old"]

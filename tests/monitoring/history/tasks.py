@@ -4,8 +4,8 @@ import sqlite3
 from contextlib import closing
 from uuid import UUID
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.vitals import TaskSighting
 
 NOW = 1_780_000_000.0
 
@@ -28,7 +28,7 @@ def task(number, **more):
         "runtime_s": 0.5,
         **more,
     }
-    return TaskSighting(**given)
+    return TaskSnapshot(**given)
 
 
 def writer(path, **more):

@@ -37,7 +37,7 @@ def test_a_history_that_has_not_started_does_no_work_and_gives_no_answer(tmp_pat
 
 def test_a_branch_without_a_history_buffers_and_loses_nothing(monkeypatch):
     monkeypatch.setattr(keeping, "RUNS_PER_TASK", 0)
-    history = TaskHistory(None, clock=FakeClock(), sighting=SeenTask.sighting)
+    history = TaskHistory(None, clock=FakeClock(), snapshot=SeenTask.snapshot)
     history.note_attempt(Attempt(uuid="u1", state="FAILURE"))
     history.note_run(RUN)
     assert (history.unwritten_attempts({"u1"}), history.drops.since(0)) == ([], [])

@@ -7,7 +7,7 @@ from cyme.models.branches import BranchState
 from cyme.models.task_events import WorkerEvent
 from cyme.monitoring import handover
 from cyme.monitoring.history import history as keeping
-from cyme.monitoring.history.copying import duty, sender
+from cyme.monitoring.history.copying import loop, sender
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.performance.ranking import Criterion
@@ -106,7 +106,7 @@ def store_of(house):
 @pytest.fixture
 def open_town(tmp_path, monkeypatch):
     monkeypatch.setattr(keeping, "WRITE_PERIOD_S", 600.0)
-    monkeypatch.setattr(duty, "COPY_PERIOD_S", 600.0)
+    monkeypatch.setattr(loop, "COPY_PERIOD_S", 600.0)
     monkeypatch.setattr(sender, "PIECE_BYTES", 50_000)
     towns = []
 

@@ -7,7 +7,7 @@ import pytest
 from cyme.errors import NotFound, NotSupported, StorageUnavailable
 from cyme.models.branches import BranchState
 from cyme.monitoring.history import history as keeping
-from cyme.monitoring.history.copying import duty
+from cyme.monitoring.history.copying import loop
 from cyme.monitoring.history.copying.inventories import Inventory
 from cyme.monitoring.history.volume_file import Batch
 from cyme.monitoring.history.volume_store import ALL_COPIED_FILE
@@ -48,7 +48,7 @@ class Pair(Town):
 @pytest.fixture
 def starting(tmp_path, monkeypatch):
     monkeypatch.setattr(keeping, "WRITE_PERIOD_S", 600.0)
-    monkeypatch.setattr(duty, "COPY_PERIOD_S", 600.0)
+    monkeypatch.setattr(loop, "COPY_PERIOD_S", 600.0)
     pair = Pair(tmp_path)
     yield pair
     pair.close()

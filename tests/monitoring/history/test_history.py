@@ -37,7 +37,7 @@ class Recorder:
         self.history = TaskHistory(
             self.writer,
             clock=self.clock,
-            sighting=lambda task: task.sighting(),
+            snapshot=lambda task: task.snapshot(),
             queues=lambda: QUEUES,
         )
         self.queries = HistoryQueries(self.history)
@@ -198,7 +198,7 @@ def test_a_search_that_runs_out_of_time_says_so(recorder, monkeypatch):
 
 
 def test_without_a_file_nothing_is_kept():
-    history = TaskHistory(None, clock=FakeClock(), sighting=lambda task: task.sighting())
+    history = TaskHistory(None, clock=FakeClock(), snapshot=lambda task: task.snapshot())
     history.start()
     assert HistoryQueries(history).search(TaskFilter(), 10, timeout_s=1.0) == Matches([])
     assert HistoryQueries(history).find(["u1"], timeout_s=1.0) == []

@@ -29,7 +29,7 @@ def exported(outbox):
 def test_tasks_that_are_over_are_exported_some_at_a_time(monkeypatch):
     monkeypatch.setattr(exporter, "TASKS_MAX", 2)
     outbox, recents = Outbox(), RecentTasks()
-    traces = TraceExporter(outbox, lambda task: task.sighting())
+    traces = TraceExporter(outbox, lambda task: task.snapshot())
     for number, kind in enumerate([TaskEventKind.SUCCEEDED, TaskEventKind.FAILED] * 2):
         for each in (TaskEventKind.RECEIVED, kind, TaskEventKind.SENT):  # its sender tells late
             event = TaskEvent(

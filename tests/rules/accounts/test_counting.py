@@ -14,9 +14,9 @@ from cyme.monitoring.accounts.share_changes import higher_share
 from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Work
 from cyme.monitoring.accounts.work_changes import more_held
 from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.vitals import TaskSighting
 from tests.rules.accounts.story import Story, healthy
 
 
@@ -168,7 +168,7 @@ def test_an_earlier_error_of_another_app_task_or_class_hides_no_release(app, nam
         kind = Kind("", 1, release, exception=exception)
         return Account(app, name, [Period(0, 1, 1, succeeded=1)], {"k": kind})
 
-    task = TaskSighting(uuid="u", app="shop", name="pay", state="FAILURE", exception="KeyError()")
+    task = TaskSnapshot(uuid="u", app="shop", name="pay", state="FAILURE", exception="KeyError()")
     accounts = [account("shop", "pay", "KeyError()", 2), account(app, name, exception, 1)]
     assert release_behind(grouped([task])[0], accounts) == 2
 

@@ -11,11 +11,11 @@ from cyme.monitoring.accounts.endings import ending_of_event
 from cyme.monitoring.accounts.kinds import Nature, nature_of
 from cyme.monitoring.accounts.parents import Origin
 from cyme.monitoring.accounts.periods import PARTS_MAX, PERIODS_MAX, joined
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.failure_groups import grouped, release_behind
 from cyme.monitoring.performance.runs import Series
 from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of
 from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.vitals import TaskSighting
 from tests.rules.accounts.story import Story, healthy
 from tests.rules.releases.samples import deploy
 
@@ -138,7 +138,7 @@ def test_a_retry_has_the_place_of_its_error():
 
 
 def row(**fields):
-    return TaskSighting(**{"uuid": "a", "name": "pay", "app": "shop", "at": 1.0} | fields)
+    return TaskSnapshot(**{"uuid": "a", "name": "pay", "app": "shop", "at": 1.0} | fields)
 
 
 def test_a_group_of_failures_names_the_release_that_brought_it():

@@ -3,7 +3,7 @@
 from cyme.hosting.cluster.protocol.actions import ReportEvent
 from cyme.hosting.cluster.protocol.cluster_state import ClusterState
 from cyme.hosting.cluster.protocol.ownership import Ownership
-from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability, OwnershipPolicy
 from cyme.models.records import Stamp
 from cyme.models.records.merging import merged
 from cyme.values import replace
@@ -108,7 +108,7 @@ class Seat:
         return self._keep(self.ownership.on_applied(self.now, before, after))
 
     def examined(self, record, verdict, why=None):
-        why = ("" if verdict is Verdict.FREE else "so it is") if why is None else why
+        why = ("" if verdict is Availability.FREE else "so it is") if why is None else why
         return self._keep(self.ownership.on_examined(self.now, record, verdict, why))
 
     def prepared(self, record, *, running=True):

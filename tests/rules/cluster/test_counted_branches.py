@@ -6,7 +6,7 @@ from cyme.hosting.cluster.protocol.actions import Abandon, Examine, Write
 from cyme.hosting.cluster.protocol.departures import newly_gone
 from cyme.hosting.cluster.protocol.membership import GONE_S
 from cyme.hosting.cluster.protocol.ownership import REHOME_PERIOD_S
-from cyme.hosting.cluster.protocol.ownership_policy import TakeoverOrder, Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability, TakeoverOrder
 from tests.rules import records
 from tests.rules.cluster.nodes import ALIVE, FAILED, LEFT, of
 from tests.rules.cluster.ownership_view import Seat, home, instance, only
@@ -85,7 +85,7 @@ def test_a_full_branch_has_no_turn_in_a_takeover():
 def test_the_reason_against_a_takeover_ends_when_the_owner_returns():
     seat = Seat("me", "a", "b").know(instance("w", "a"), instance("v", "b", pinned=True))
     seat.fate("a", FAILED).fate("b", LEFT)
-    seat.examined(only(Examine, seat.wait(35)).instance, Verdict.ALIVE)
+    seat.examined(only(Examine, seat.wait(35)).instance, Availability.ALIVE)
     assert "still alive" in seat.ownership.why_not_taken_over("w")
     seat.fate("a", ALIVE).wait(2)
     assert seat.ownership.why_not_taken_over("w") == ""

@@ -6,7 +6,7 @@ from cyme.hosting.cluster.protocol import membership, peers
 from cyme.hosting.cluster.protocol.actions import Examine
 from cyme.hosting.cluster.protocol.membership import GONE_S
 from cyme.hosting.cluster.protocol.messages import Farewell, Pong
-from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability, OwnershipPolicy
 from cyme.values import replace
 from tests.rules import records
 from tests.rules.cluster.nodes import (
@@ -129,14 +129,14 @@ def test_a_reboot_during_the_check_keeps_the_instance_at_home():
     network.until(lambda: me.did(Examine), 2)
     network.restart(owner)
     network.run(1)
-    assert me.node.on_examined(network.now, me.did(Examine)[0].instance, Verdict.FREE) == []
+    assert me.node.on_examined(network.now, me.did(Examine)[0].instance, Availability.FREE) == []
 
 
 def test_a_farewell_ends_the_pause_after_a_worker_has_answered():
     network, me, owner = with_instance(2)
     network.kill(owner)
     network.until(lambda: me.did(Examine), 60)
-    me.do(me.node.on_examined(network.now, me.did(Examine)[0].instance, Verdict.ALIVE))
+    me.do(me.node.on_examined(network.now, me.did(Examine)[0].instance, Availability.ALIVE))
     assert messages(Pong, me.hear(farewell(owner)))
     network.until(lambda: len(me.did(Examine)) == 2, 2)
 

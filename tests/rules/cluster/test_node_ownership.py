@@ -2,7 +2,7 @@
 
 from cyme.hosting.cluster.protocol.actions import Examine, Prepare, Write
 from cyme.hosting.cluster.protocol.fence import STALL_S
-from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability, OwnershipPolicy
 from cyme.values import replace
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import FAILED, Network, agree, of
@@ -45,7 +45,8 @@ def test_the_instance_of_a_branch_that_failed_is_examined_and_taken_over():
     assert waited_s >= POLICY.takeover_s - 1.0
     assert one.did(Examine) == [Examine(record)]
     (write,) = of(
-        Write, one.do(one.node.on_examined(network.now, record, Verdict.FREE, "nobody answers"))
+        Write,
+        one.do(one.node.on_examined(network.now, record, Availability.FREE, "nobody answers")),
     )
     assert (write.instance.owner, write.instance.home, write.instance.epoch) == ("a", "b", 2)
     network.run(0.5)
@@ -84,7 +85,7 @@ def test_an_examination_that_ends_after_a_stall_takes_over_nothing():
     network.kill(other)
     network.until(lambda: one.state(other) is FAILED, 10.0)
     network.until(lambda: one.did(Examine) != [], 60.0)
-    actions = one.node.on_examined(network.now + STILL_S, record, Verdict.FREE)
+    actions = one.node.on_examined(network.now + STILL_S, record, Availability.FREE)
     assert one.cluster.fenced
     assert of(Write, actions) == []
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.hosting.cluster.protocol.actions import Examine, Prepare, ReportEvent, Write
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.models.records import Stamp, WorkerSpec
 from tests.rules import records
 from tests.rules.cluster.nodes import ALIVE, FAILED, LEAVING, LEFT, SUSPECT
@@ -37,7 +37,7 @@ def test_takes_over_what_nobody_runs_when_the_grace_is_over():
     seat = orphaned()
     assert seat.wait(29) == []
     record = only(Examine, seat.wait(2)).instance
-    written = only(Write, seat.examined(record, Verdict.FREE)).instance
+    written = only(Write, seat.examined(record, Availability.FREE)).instance
     assert written == but(record, owner="b2", epoch=2)
     assert written.home == "b1"
     taken_over = only(ReportEvent, seat.learn(written))
@@ -50,7 +50,7 @@ def test_takes_over_what_nobody_runs_when_the_grace_is_over():
 
 def test_a_takeover_reports_that_the_worker_could_not_be_asked():
     seat, record = examining()
-    actions = seat.examined(record, Verdict.FREE, "its worker cannot be asked")
+    actions = seat.examined(record, Availability.FREE, "its worker cannot be asked")
     reason = only(ReportEvent, seat.learn(only(Write, actions).instance)).reason
     assert reason == "its branch 'b1' failed and its worker cannot be asked: it runs here now"
 
@@ -76,7 +76,7 @@ def test_the_grace_for_a_branch_that_nobody_knows_begins_with_this_branch():
     seat.change("b3", drained=True).change("b4", drained=True)
     assert seat.wait(29) == []
     record = only(Examine, seat.wait(2)).instance
-    seat.examined(record, Verdict.FREE)
+    seat.examined(record, Availability.FREE)
     taken_over = only(ReportEvent, seat.learn(but(record, owner="b2", epoch=2)))
     assert taken_over.reason.startswith("its branch 'b1' is absent")
 
@@ -136,7 +136,7 @@ def test_what_is_examined_at_a_time_is_bounded():
     seat.know(*(instance(f"w{n:02}", "b1") for n in range(20)))
     begun = [action.instance for action in of(Examine, seat.wait(32))]
     assert [record.name for record in begun] == [f"w{n:02}" for n in range(8)]
-    seat.examined(begun[0], Verdict.ALIVE)
+    seat.examined(begun[0], Availability.ALIVE)
     assert [action.instance.name for action in of(Examine, seat.wait(1))] == ["w08"]
 
 
@@ -183,7 +183,7 @@ def test_those_that_cannot_take_it_are_not_waited_for():
 
 def test_a_worker_that_is_alive_is_left_alone_and_asked_again_later():
     seat, record = examining()
-    left = only(ReportEvent, seat.examined(record, Verdict.ALIVE, "w@b1 answered"))
+    left = only(ReportEvent, seat.examined(record, Availability.ALIVE, "w@b1 answered"))
     assert left.kind == "instance.not-claimed"
     assert left.reason == (
         "its branch 'b1' failed, but its worker is still alive, so it is not taken over: w@b1 "
@@ -191,12 +191,14 @@ def test_a_worker_that_is_alive_is_left_alone_and_asked_again_later():
     )
     assert seat.wait(59) == []
     again = only(Examine, seat.wait(2)).instance
-    assert seat.examined(again, Verdict.ALIVE) == [], "it was told before"
+    assert seat.examined(again, Availability.ALIVE) == [], "it was told before"
     only(Examine, seat.wait(61))
-    only(Write, seat.examined(again, Verdict.FREE))
+    only(Write, seat.examined(again, Availability.FREE))
 
 
-@pytest.mark.parametrize(("verdict", "again_s"), [(Verdict.BROKER_AWAY, 15), (Verdict.UNFIT, 20)])
+@pytest.mark.parametrize(
+    ("verdict", "again_s"), [(Availability.BROKER_AWAY, 15), (Availability.UNFIT, 20)]
+)
 def test_what_cannot_be_examined_or_run_here_is_tried_again_later(verdict, again_s):
     seat, record = examining()
     assert event_kinds(seat.examined(record, verdict)) == ["instance.not-claimed"]
@@ -204,7 +206,7 @@ def test_what_cannot_be_examined_or_run_here_is_tried_again_later(verdict, again
     only(Examine, seat.wait(2))
 
 
-@pytest.mark.parametrize("verdict", [Verdict.BROKER_AWAY, Verdict.UNFIT])
+@pytest.mark.parametrize("verdict", [Availability.BROKER_AWAY, Availability.UNFIT])
 @pytest.mark.parametrize("during_the_examination", [False, True])
 def test_a_change_of_the_app_ends_the_pause(verdict, during_the_examination):
     seat, record = examining()
@@ -213,7 +215,7 @@ def test_a_change_of_the_app_ends_the_pause(verdict, during_the_examination):
         seat.know(mended)
     seat.examined(record, verdict)
     seat.know(mended)
-    only(Write, seat.examined(only(Examine, seat.wait(2)).instance, Verdict.FREE))
+    only(Write, seat.examined(only(Examine, seat.wait(2)).instance, Availability.FREE))
 
 
 def test_a_later_candidate_asks_less_often():
@@ -221,7 +223,7 @@ def test_a_later_candidate_asks_less_often():
     for me, other in (("b2", "b3"), ("b3", "b2")):
         seat = Seat(me, "b1", other).know(instance("w", "b1")).fate("b1", FAILED)
         record = only(Examine, seat.wait(36)).instance
-        again = only(ReportEvent, seat.examined(record, Verdict.ALIVE)).data["again_s"]
+        again = only(ReportEvent, seat.examined(record, Availability.ALIVE)).data["again_s"]
         pauses.append(again)
     assert sorted(map(str, pauses)) == ["120.0", "60.0"]
 
@@ -229,7 +231,7 @@ def test_a_later_candidate_asks_less_often():
 def test_an_examination_that_nobody_answers_is_repeated():
     seat, record = examining()
     assert event_kinds(seat.wait(31)) == ["instance.not-claimed"]
-    assert seat.examined(record, Verdict.FREE) == [], "it comes too late"
+    assert seat.examined(record, Availability.FREE) == [], "it comes too late"
     only(Examine, seat.wait(16))
 
 
@@ -248,15 +250,15 @@ def test_what_changed_hands_meanwhile_is_not_taken_over(meanwhile):
     seat = orphaned("b3")
     record = only(Examine, seat.wait(36)).instance
     assert seat.learn(meanwhile(record)) == []
-    assert seat.examined(record, Verdict.FREE) == []
+    assert seat.examined(record, Availability.FREE) == []
 
 
 def test_an_answer_about_another_epoch_or_twice_means_nothing():
     seat, record = examining()
-    assert seat.examined(but(record, epoch=9), Verdict.FREE) == []
-    assert seat.examined(instance("other"), Verdict.FREE) == []
-    only(Write, seat.examined(record, Verdict.FREE))
-    assert seat.examined(record, Verdict.FREE) == []
+    assert seat.examined(but(record, epoch=9), Availability.FREE) == []
+    assert seat.examined(instance("other"), Availability.FREE) == []
+    only(Write, seat.examined(record, Availability.FREE))
+    assert seat.examined(record, Availability.FREE) == []
 
 
 @pytest.mark.parametrize("what", ["drained", "full", "fenced", "returned"])
@@ -268,13 +270,13 @@ def test_a_branch_that_cannot_any_more_does_not_take_over_what_is_free(what):
     if what == "fenced":
         seat.fence(up=True)
     seat.fate("b1", ALIVE if what == "returned" else FAILED)
-    assert seat.examined(record, Verdict.FREE) == []
+    assert seat.examined(record, Availability.FREE) == []
 
 
 def test_a_takeover_that_cannot_be_written_is_begun_again():
     seat, record = examining()
     assert seat.not_written(but(record, owner="b2", epoch=2)) == [], "nothing was written"
-    written = only(Write, seat.examined(record, Verdict.FREE)).instance
+    written = only(Write, seat.examined(record, Availability.FREE)).instance
     assert seat.not_written(but(written, epoch=7)) == []
     assert event_kinds(seat.not_written(written)) == ["instance.not-claimed"]
     assert seat.wait(14) == []
@@ -283,7 +285,7 @@ def test_a_takeover_that_cannot_be_written_is_begun_again():
 
 def test_a_write_that_nobody_answers_is_begun_again():
     seat = orphaned()
-    seat.examined(only(Examine, seat.wait(31)).instance, Verdict.FREE)
+    seat.examined(only(Examine, seat.wait(31)).instance, Availability.FREE)
     assert event_kinds(seat.wait(31)) == ["instance.not-claimed"]
     only(Examine, seat.wait(15))
 
@@ -294,14 +296,14 @@ def test_a_home_that_is_gone_for_days_is_replaced():
     seat.wait(990)
     seat.fate("b3", FAILED)
     record = only(Examine, seat.wait(31)).instance
-    written = only(Write, seat.examined(record, Verdict.FREE)).instance
+    written = only(Write, seat.examined(record, Availability.FREE)).instance
     assert (written.home, written.owner, written.epoch) == ("b2", "b2", 6)
 
 
 def test_what_is_known_of_orphans_is_forgotten_with_them():
     seat = orphaned()
     takeovers = seat.ownership._takeovers
-    seat.examined(only(Examine, seat.wait(31)).instance, Verdict.UNFIT)
+    seat.examined(only(Examine, seat.wait(31)).instance, Availability.UNFIT)
     seat.wait(1)
     assert takeovers._pauses
     seat.fate("b1", ALIVE).wait(2)
@@ -316,7 +318,7 @@ def deleted_owner(*others, record=None):
 def test_takes_over_what_a_deleted_branch_owned_though_its_worker_answers():
     seat = deleted_owner()
     record = only(Examine, seat.wait(31)).instance
-    written = only(Write, seat.examined(record, Verdict.ALIVE)).instance
+    written = only(Write, seat.examined(record, Availability.ALIVE)).instance
     assert written == but(record, owner="b2", home="b2", epoch=2)
     taken_over = only(ReportEvent, seat.learn(written))
     assert taken_over.reason == "its branch 'b1' was deleted: it runs here now"
@@ -325,7 +327,7 @@ def test_takes_over_what_a_deleted_branch_owned_though_its_worker_answers():
 def test_it_is_known_why_an_instance_was_not_taken_over():
     seat, record = examining()
     assert seat.ownership.why_not_taken_over("w") == ""
-    event = only(ReportEvent, seat.examined(record, Verdict.ALIVE, "it answers"))
+    event = only(ReportEvent, seat.examined(record, Availability.ALIVE, "it answers"))
     assert seat.ownership.why_not_taken_over("w") == event.reason
 
 
@@ -359,7 +361,7 @@ def test_takes_over_of_a_branch_that_left_after_ten_minutes():
     seat = orphaned().fate("b1", LEFT)
     assert seat.wait(599) == []
     record = only(Examine, seat.wait(2)).instance
-    seat.examined(record, Verdict.FREE)
+    seat.examined(record, Availability.FREE)
     taken_over = only(ReportEvent, seat.learn(but(record, owner="b2", epoch=2)))
     assert taken_over.reason.startswith("its branch 'b1' left")
 
@@ -373,4 +375,4 @@ def test_takeover_can_be_turned_off():
 def test_a_takeover_keeps_what_was_changed_while_it_was_examined():
     seat, record = examining()
     seat.learn(edited(record, queues=("mail",)))
-    assert only(Write, seat.examined(record, Verdict.FREE)).instance.queues == ("mail",)
+    assert only(Write, seat.examined(record, Availability.FREE)).instance.queues == ("mail",)

@@ -8,9 +8,9 @@ from cyme.features.diagnosis.rules.task_states import over, unlocated
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.seen_workers import per_minute, workers_seen
-from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.worker_tasks import TaskNow, worker_tasks
 from cyme.text.words import counted, did_you_mean, duration, listed
 
@@ -191,7 +191,7 @@ def test_events_stand_in_for_a_list_that_an_answer_lacks():
 )
 def test_what_became_of_a_task_that_is_over(task, text):
     known = {"uuid": "a", "name": "mail", "instance": "w1", **task}
-    assert over(TaskSighting(**known), NOW) == text
+    assert over(TaskSnapshot(**known), NOW) == text
 
 
 def test_words():
@@ -227,5 +227,5 @@ def test_a_beginning_suggests_what_begins_so(wrong, meant):
     ],
 )
 def test_the_record_of_a_task_that_no_worker_lists_says_only_what_is_known(fields, words):
-    task = fields and TaskSighting(uuid="t", at=1.0, **fields)
+    task = fields and TaskSnapshot(uuid="t", at=1.0, **fields)
     assert words in ((task and over(task, 10.0)) or unlocated(task, 10.0))

@@ -139,7 +139,7 @@ def attempts_after(events):
         if task := recents.take(event):
             stored |= {each.at: each for each in task.changed_attempts(event)}
             arrivals += task.arrives_with(event)
-    return timeline(recents.find(ID).sighting(), stored.values()), arrivals
+    return timeline(recents.find(ID).snapshot(), stored.values()), arrivals
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -242,7 +242,7 @@ def test_the_latest_own_state_of_an_attempt_counts_wherever_it_arrives(end):
         assert (task.own_state, task.state) == ("WRITING", ENDS[end or ""])
         assert sum(ledger.own_events.values()) == len(reports)
     task.take(event("received", "b", 9, retries=1))
-    assert task.sighting().own_state is None
+    assert task.snapshot().own_state is None
 
 
 def test_a_late_end_keeps_the_release_of_its_own_worker():
@@ -253,12 +253,12 @@ def test_a_late_end_keeps_the_release_of_its_own_worker():
 
 def test_only_a_lookup_has_the_traceback_and_only_while_the_task_has_its_error():
     task = seen(*run("a", 1), event("failed", "a", 3, exception="E()", traceback="  in mail"))
-    assert task.sighting().traceback is None
-    assert task.with_details(task.sighting()).traceback == "  in mail"
+    assert task.snapshot().traceback is None
+    assert task.with_details(task.snapshot()).traceback == "  in mail"
     task.note_resent(9.0)
-    assert task.with_details(task.sighting()).traceback is None
+    assert task.with_details(task.snapshot()).traceback is None
     plain = seen(*run("a", 1))
-    assert plain.with_details(plain.sighting()) == plain.sighting()
+    assert plain.with_details(plain.snapshot()) == plain.snapshot()
 
 
 def test_an_earlier_release_hands_over_that_a_task_has_raised_ignore():
@@ -267,10 +267,10 @@ def test_an_earlier_release_hands_over_that_a_task_has_raised_ignore():
     assert (task.is_ignored, task.name) == (True, "mail")
 
 
-def test_a_sighting_has_the_usage_and_never_the_response_of_a_queued_url():
+def test_a_snapshot_has_the_usage_and_never_the_response_of_a_queued_url():
     receipt = event("received", "a", 1, name="hook", url="http://h/")
     end = event("succeeded", "a", 3, result="'secret'", usage=Usage(0.5, 2048, 1024))
-    found = seen(receipt, event("started", "a", 2), end).sighting()
+    found = seen(receipt, event("started", "a", 2), end).snapshot()
     assert (found.cpu_s, found.peak_bytes, found.kept_bytes) == (0.5, 2048, 1024)
     assert found.result is None
 

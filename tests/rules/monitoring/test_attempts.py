@@ -7,10 +7,10 @@ import pytest
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.attempts.attempt import Attempt
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.performance.worker_releases import certain_release_at
 from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.rules.monitoring.notes import operators_note
 from tests.rules.releases.samples import deploy
@@ -36,7 +36,7 @@ def story(*steps):
         for record in changed:
             records[record.is_operators_note, record.at] = record  # as the history stores them
     task = recents.find("u")
-    return timeline(replace(task.sighting(), tries=task.tries), records.values())
+    return timeline(replace(task.snapshot(), tries=task.tries), records.values())
 
 
 def brief(attempts):
@@ -114,7 +114,7 @@ def test_a_retry_that_no_queue_accepted_is_taken_back():
     assert (attempt.exception, attempt.next_cause, attempt.next_by) == ("E()", None, None)
 
 
-DONE = TaskSighting(uuid="u", app="shop", worker="a", state="SUCCESS", started_at=900.0, at=901.0)
+DONE = TaskSnapshot(uuid="u", app="shop", worker="a", state="SUCCESS", started_at=900.0, at=901.0)
 FAILED = Attempt(uuid="u", app="shop", worker="b", state="FAILURE", started_at=2.0, ended_at=3.0)
 
 
@@ -190,4 +190,4 @@ def test_a_start_that_is_reported_late_follows_the_retry_before_it():
 
 def test_a_task_that_retries_itself_is_not_its_own_parent():
     task = RecentTasks().take(event("received", 1, name="n", retries=1, parent="u"))
-    assert task.sighting().parent is None
+    assert task.snapshot().parent is None

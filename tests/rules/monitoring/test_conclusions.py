@@ -33,7 +33,7 @@ def conclude(ledger, kind, reason="", at=NOW + 9):
 def test_a_conclusion_frees_the_slot_of_its_task(is_lost):
     ledger = ledger_of((0, task_event("started")))
     conclude(ledger, *(("lost", WHY_LOST) if is_lost else ("requeued",)))
-    found = ledger.recents.find("u").sighting()
+    found = ledger.recents.find("u").snapshot()
     assert (found.state, found.ended_at, found.exception) == (
         ("LOST", NOW + 9, WHY_LOST) if is_lost else ("PENDING", None, None)
     )
@@ -71,7 +71,7 @@ def test_a_return_gives_its_reason_and_is_no_redelivery_of_a_reserved_task(reaso
     task = ledger_of(*enumerate(events)).recents.find("u")
     assert (task.state, task.worker) == ("RECEIVED", "w2@b1")
     assert task.deliveries <= 1
-    assert words in task.sighting().returned
+    assert words in task.snapshot().returned
 
 
 def test_what_was_concluded_is_counted_once():
@@ -104,11 +104,11 @@ def after_steps(last):
 @pytest.mark.parametrize("later_s", [-60, 5, 20])
 def test_an_unknown_outcome_lasts_until_the_next_event_and_leaves_no_trace(last, later, later_s):
     ledger, plain = after_steps(last), after_steps(last)
-    found = conclude(ledger, "unknown", WhyUnknown.UNHEARD).sighting()
+    found = conclude(ledger, "unknown", WhyUnknown.UNHEARD).snapshot()
     assert (found.state, found.exception, found.name) == ("UNKNOWN", WhyUnknown.UNHEARD, "add")
     assert ledger.recents.open() == []
     event = task_event(later, at=NOW + later_s, node="w2@b1")
-    assert ledger.take(event, NOW + 20).sighting() == plain.take(event, NOW + 20).sighting()
+    assert ledger.take(event, NOW + 20).snapshot() == plain.take(event, NOW + 20).snapshot()
 
 
 def test_only_an_operators_retry_reopens_an_unknown_outcome_without_an_event():
@@ -123,8 +123,8 @@ def test_only_an_operators_retry_reopens_an_unknown_outcome_without_an_event():
 @pytest.mark.parametrize("last", [each for each in STEPS if each != "lost"])
 def test_a_row_gives_the_open_task_again(last):
     task = after_steps(last).recents.find("u")
-    stored = SeenTask.of(task.sighting())
-    assert (stored.kind, stored.sighting()) == (task.kind, task.sighting())
+    stored = SeenTask.of(task.snapshot())
+    assert (stored.kind, stored.snapshot()) == (task.kind, task.snapshot())
 
 
 def test_a_silent_end_counts_for_its_name_until_the_task_goes_on():
@@ -159,7 +159,7 @@ def test_an_attempt_that_may_have_finished_is_not_lost():
 def test_the_attempt_of_a_loss_that_was_none_has_an_unknown_outcome():
     ledger = after_steps("lost")
     lost = ledger.recents.find("u").attempts[-1].stored(None)
-    row = conclude(ledger, "unknown", WhyUnknown.UNHEARD).sighting()
+    row = conclude(ledger, "unknown", WhyUnknown.UNHEARD).snapshot()
     assert [(it.state, it.ended_at) for it in timeline(row, [lost])] == [("UNKNOWN", None)]
     failed = Attempt(uuid="u", state="FAILURE", started_at=row.started_at, worker=row.worker)
     assert [each.state for each in timeline(row, [failed])] == ["FAILURE"]

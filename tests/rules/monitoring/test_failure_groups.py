@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.models.task_events import TRACEBACK_CHARS_MAX, frames_of, location_in
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.failure_groups import failure_id, grouped, trend_of
-from cyme.monitoring.vitals import TaskSighting
 
 TRACER = '  File "/srv/venv/lib/python3.11/site-packages/celery/app/trace.py", line 4, in trace\n'
 SOCKET = '  File "/usr/lib/python3.11/socket.py", line 8, in connect\n    raise err\n'
@@ -71,7 +71,7 @@ def test_a_cut_traceback_drops_a_call_that_would_fill_it():
 
 def test_tasks_that_fail_alike_form_a_group_whatever_their_messages_are():
     def failed(uuid, exception, place=None, name="charge", at=0.0):
-        return TaskSighting(uuid=uuid, name=name, exception=exception, place=place, at=at)
+        return TaskSnapshot(uuid=uuid, name=name, exception=exception, place=place, at=at)
 
     tasks = [
         failed("a", "KeyError(1)", "tasks.py:1 in f", at=1.0),
@@ -89,7 +89,7 @@ def test_tasks_that_fail_alike_form_a_group_whatever_their_messages_are():
 
 
 def test_a_trend_counts_each_failure_once():
-    tasks = [TaskSighting(uuid="u", name="pay", at=at, release="v2") for at in (0, 5, 15, 240, 999)]
+    tasks = [TaskSnapshot(uuid="u", name="pay", at=at, release="v2") for at in (0, 5, 15, 240, 999)]
     (group,) = grouped(tasks)
     assert trend_of(group, 0, 240) == [2, 1, *[0] * 21, 2]
     assert group.releases == ("v2",)

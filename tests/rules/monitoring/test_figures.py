@@ -7,6 +7,7 @@ from cyme.models.task_events import FAILED, RECEIVED, SUCCEEDED
 from cyme.monitoring import task_metrics
 from cyme.monitoring.attempts.attempt import Attempt, Cause
 from cyme.monitoring.attempts.fields import Scope
+from cyme.monitoring.attempts.snapshot import TaskSnapshot, fields_of
 from cyme.monitoring.attempts.timeline import timeline
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.listing.merging import completed, found_tasks, is_outdated, task_list
@@ -18,14 +19,13 @@ from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.successes import Successes
 from cyme.monitoring.task_counts import TaskCounts
-from cyme.monitoring.vitals import TaskSighting, fields_of
 from cyme.monitoring.worker_clocks import WorkerClocks
 from tests.rules.monitoring.notes import operators_note
 from tests.rules.monitoring.test_successes import life
 
 
 def seen(uuid="u", **fields):
-    return TaskSighting(uuid=uuid, **{"name": "pay", **fields})
+    return TaskSnapshot(uuid=uuid, **{"name": "pay", **fields})
 
 
 def listed(wanted, *parts):

@@ -114,7 +114,7 @@ def test_a_try_does_not_end_before_its_start():
 
 def test_a_lookup_has_no_empty_details():
     task = after(event("failed", 1, exception="KeyError()", traceback="Traceback"))
-    found = task.with_details(task.sighting())
+    found = task.with_details(task.snapshot())
     assert (found.traceback, found.plan) == ("Traceback", None)
 
 

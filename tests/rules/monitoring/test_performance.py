@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind, Usage
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.performance import spans
 from cyme.monitoring.performance.changes import Change, clear_changes, described
 from cyme.monitoring.performance.ranking import Criterion, TaskName, ranked, regressions
@@ -18,7 +19,6 @@ from cyme.monitoring.performance.worker_releases import last_two, release_of
 from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.monitoring.task_metrics import NAMES_MAX
 from cyme.monitoring.task_stats import TaskLedger
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.rules.releases.samples import deploy
 
@@ -88,7 +88,7 @@ def test_a_task_that_never_began_has_no_figure():
 
 
 def test_a_task_of_an_earlier_history_has_times_and_nothing_else():
-    task = TaskSighting(uuid="u", name="export", state="FAILURE", at=9, sent_at=1, started_at=5)
+    task = TaskSnapshot(uuid="u", name="export", state="FAILURE", at=9, sent_at=1, started_at=5)
     assert earlier_run(task) == Run(Series("", "export", -1), "u", 9, True, wait_s=4, run_s=4)
 
 

@@ -31,30 +31,30 @@ def seen(*events):
 @pytest.mark.parametrize("order", list(itertools.permutations(range(4))))
 def test_events_in_any_order_give_the_same(order, sent_at):
     events = [msgspec.structs.replace(SENT, at=sent_at), RECEIVED, STARTED, SUCCEEDED]
-    sighting = seen(*(events[index] for index in order)).sighting()
-    values = (sighting.state, sighting.name, sighting.queue, sighting.app, sighting.url)
+    snapshot = seen(*(events[index] for index in order)).snapshot()
+    values = (snapshot.state, snapshot.name, snapshot.queue, snapshot.app, snapshot.url)
     assert values == ("SUCCESS", "n", "q", "a", "http://h/")
-    assert (sighting.worker, sighting.sent_at) == ("w1@b1", sent_at)
-    assert (sighting.ended_at, sighting.at) == (3.0, 3.0)
+    assert (snapshot.worker, snapshot.sent_at) == ("w1@b1", sent_at)
+    assert (snapshot.ended_at, snapshot.at) == (3.0, 3.0)
 
 
 def test_a_task_that_was_sent_only_waits():
-    sighting = seen(SENT).sighting()
-    assert (sighting.state, sighting.worker, sighting.at) == ("PENDING", "", 1.5)
+    snapshot = seen(SENT).snapshot()
+    assert (snapshot.state, snapshot.worker, snapshot.at) == ("PENDING", "", 1.5)
 
 
 def test_a_failure_shows_why_and_a_later_success_wipes_it():
-    assert seen(STARTED, FAILED).sighting().exception == "ValueError('x')"
-    assert seen(STARTED, FAILED).sighting().state == "FAILURE"
-    assert seen(STARTED, FAILED, task_event("succeeded", 9.0)).sighting().exception is None
+    assert seen(STARTED, FAILED).snapshot().exception == "ValueError('x')"
+    assert seen(STARTED, FAILED).snapshot().state == "FAILURE"
+    assert seen(STARTED, FAILED, task_event("succeeded", 9.0)).snapshot().exception is None
 
 
 def test_another_try_begins_anew():
     task = seen(RECEIVED, STARTED, RETRIED)
     assert (task.state, task.exception) == ("RETRY", "OSError()")
     task.take(task_event("received", 5.0, node="w2@b2", retries=1))
-    sighting = task.sighting()
-    assert (sighting.state, sighting.retries, sighting.started_at) == ("RECEIVED", 1, None)
+    snapshot = task.snapshot()
+    assert (snapshot.state, snapshot.retries, snapshot.started_at) == ("RECEIVED", 1, None)
 
 
 def test_of_two_actions_of_one_moment_the_graver_counts():
@@ -120,9 +120,9 @@ def test_all_that_are_remembered_can_be_gone_through():
 
 
 def test_a_task_waits_until_it_is_started():
-    assert seen(RECEIVED).sighting().waited_s is None
-    assert seen(RECEIVED, STARTED).sighting().waited_s == 1.0
-    assert seen(SENT, RECEIVED, STARTED).sighting().waited_s == STARTED.at - SENT.at
+    assert seen(RECEIVED).snapshot().waited_s is None
+    assert seen(RECEIVED, STARTED).snapshot().waited_s == 1.0
+    assert seen(SENT, RECEIVED, STARTED).snapshot().waited_s == STARTED.at - SENT.at
 
 
 def test_a_failed_task_that_was_sent_again_waits_until_a_worker_reports_it():
@@ -130,14 +130,14 @@ def test_a_failed_task_that_was_sent_again_waits_until_a_worker_reports_it():
     recents.take(FAILED)
     recents.set_resent("u", 9.0)
     recents.set_resent("unknown", 9.0)
-    waiting = recents.find("u").sighting()
+    waiting = recents.find("u").snapshot()
     assert (waiting.state, waiting.at) == ("PENDING", 9.0)
     assert waiting.exception is waiting.ended_at is None
     recents.set_resent("u", None)
-    assert recents.find("u").sighting().state == "FAILURE", "no queue took it"
+    assert recents.find("u").snapshot().state == "FAILURE", "no queue took it"
     recents.set_resent("u", 9.0)
     recents.take(task_event("started", 10.0))
-    again = recents.find("u").sighting()
+    again = recents.find("u").snapshot()
     assert (again.state, again.resent_at) == ("STARTED", 9.0)
 
 
@@ -154,7 +154,7 @@ def test_the_tasks_that_wait_again_are_listed_also_after_a_handover():
 
 
 def test_the_group_of_a_task_is_known_from_its_start():
-    assert seen(RECEIVED, task_event("started", 2.0, group="g"), SUCCEEDED).sighting().group == "g"
+    assert seen(RECEIVED, task_event("started", 2.0, group="g"), SUCCEEDED).snapshot().group == "g"
 
 
 def test_a_hard_time_limit_counts_once_for_each_try():

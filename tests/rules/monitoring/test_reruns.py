@@ -12,12 +12,12 @@ from cyme.monitoring.attempts.reruns import (
     note_on,
     standing_of,
 )
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.timeline import timeline
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 from tests.rules.monitoring.notes import operators_note
 
-FAILED = TaskSighting(uuid="u", state="FAILURE", worker="w", started_at=99.0, at=100.0)
+FAILED = TaskSnapshot(uuid="u", state="FAILURE", worker="w", started_at=99.0, at=100.0)
 #: The worker's clock is an hour ahead, and only the row is corrected for that.
 OF_MESSAGE = operators_note("u", 3700.0, task=FAILED)
 OF_ROW = operators_note("u", None, task=FAILED, next_uuid="new")

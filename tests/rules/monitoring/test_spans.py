@@ -2,13 +2,13 @@
 
 import pytest
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.traces.spans import request_of, spans_of
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 ROOT = "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa"
 
-TASK = TaskSighting(
+TASK = TaskSnapshot(
     uuid=ROOT,
     name="shop.pay",
     app="shop",

@@ -338,7 +338,7 @@ def test_a_task_has_the_release_of_its_worker_at_that_time():
         WorkerEvent("w1@b1", NOW, True),
         task_event("succeeded", "new"),
     )
-    releases = [ledger.recents.find(uuid).sighting().release for uuid in ("old", "new")]
+    releases = [ledger.recents.find(uuid).snapshot().release for uuid in ("old", "new")]
     assert releases == ["1.4", "1.5"]
 
 

@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 
 
 @pytest.mark.parametrize(
@@ -14,4 +14,4 @@ from cyme.monitoring.vitals import TaskSighting
     ],
 )
 def test_a_failed_task_took_the_time_from_its_start_to_its_end(fields, took_s):
-    assert TaskSighting(uuid="u", at=10.0, **fields).took_s == took_s
+    assert TaskSnapshot(uuid="u", at=10.0, **fields).took_s == took_s

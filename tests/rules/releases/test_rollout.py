@@ -4,7 +4,7 @@ import pytest
 
 from cyme.features.releases.rules import report, rollout
 from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet, GateRun
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport, CodeCheck, GateRun
 from cyme.features.releases.rules.rollout import next_step, stranded
 from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import Instance, ReleaseKind, ReleaseState, WorkerSpec
@@ -30,7 +30,7 @@ def fleet(*, checks=None, gate=None, tasks=None, without=(), own=None, **more):
     """Return a fleet in which every worker is up, except for what ``more`` says by its name."""
     workers = {name: WorkerProgress(instance=name, **more.pop(name, UP)) for name in OWNERS}
     unheard = {*without, *more.get("silent", ())}
-    return Fleet(
+    return AppInstances(
         driver="b1",
         instances=[
             Instance(
@@ -337,7 +337,7 @@ def test_a_stand_in_is_never_excused_and_waits_for_no_task():
     def alone(**progress):
         worker = WorkerProgress(instance=name, **progress)
         reports = {"b1": BranchReport(check=LOADED, workers=(worker,))}
-        return Fleet(driver="b1", instances=[instance], reports=reports)
+        return AppInstances(driver="b1", instances=[instance], reports=reports)
 
     release = next_step(deploy(trial=(name,)), alone(is_failing=True))
     assert (release.first, release.excused) == (name, ())
@@ -347,7 +347,7 @@ def test_a_stand_in_is_never_excused_and_waits_for_no_task():
 
 def test_a_stopped_app_reports_what_was_not_tried():
     reports = {"b1": BranchReport(check=replace(LOADED, digest="abc"))}
-    done = next_step(deploy(gate="g"), Fleet(driver="b1", instances=[], reports=reports))
+    done = next_step(deploy(gate="g"), AppInstances(driver="b1", instances=[], reports=reports))
     assert (
         done.reason
         == "the code loads, but no worker was running to try it on, so the gate g did not run"

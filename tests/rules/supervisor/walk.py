@@ -7,15 +7,15 @@ from cyme.hosting.supervisor.rules.state import (
     DesiredState,
     Memory,
     ObservedState,
-    Policy,
     RestartPolicy,
     Situation,
+    Timeouts,
 )
 from cyme.models.status import InstanceState
 from cyme.models.workers import Process, ProcessState, ProcessStatus, Report
 from cyme.values import replace
 
-POLICY = Policy(
+POLICY = Timeouts(
     start_timeout_s=30,
     start_timeout_s_each=5,
     stop_timeout_s=60,

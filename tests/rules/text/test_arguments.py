@@ -4,9 +4,9 @@ import json
 import pytest
 from celery.utils.saferepr import saferepr
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.values.matching import is_simple_text
-from cyme.monitoring.vitals import TaskSighting
 from cyme.text.arguments import ArgumentMask, Unmasked, arguments_in, keys_in
 
 SECRETS = [
@@ -178,7 +178,7 @@ def test_unmasked_texts_show_in_no_log():
 def test_a_search_finds_a_whole_number_in_arguments_and_results():
     def finds(text, **fields):
         matches = matcher(TaskFilter(text=text, in_arguments=True), lambda _: NOWHERE)
-        return matches(TaskSighting(**{"uuid": "3f7b0c61-d2aa"} | fields))
+        return matches(TaskSnapshot(**{"uuid": "3f7b0c61-d2aa"} | fields))
 
     assert finds("42", args="('A42',)")
     assert finds("ANN", result="'joanna'")
@@ -201,13 +201,13 @@ def test_a_search_finds_a_whole_number_in_arguments_and_results():
 )
 def test_a_search_for_an_address_finds_no_other_customer(text, address, is_found):
     matches = matcher(TaskFilter(text=text, in_arguments=True), lambda _: NOWHERE)
-    assert matches(TaskSighting(uuid="id", args=saferepr((address,)))) is is_found
+    assert matches(TaskSnapshot(uuid="id", args=saferepr((address,)))) is is_found
 
 
 def test_a_search_without_arguments_finds_a_part_of_a_number_in_an_exception():
     matches = matcher(TaskFilter(text="50"), lambda _: NOWHERE)
-    assert matches(TaskSighting(uuid="id", exception="HTTPError(503)"))
-    assert not matches(TaskSighting(uuid="id", args="(50,)"))
+    assert matches(TaskSnapshot(uuid="id", exception="HTTPError(503)"))
+    assert not matches(TaskSnapshot(uuid="id", args="(50,)"))
 
 
 def test_only_a_simple_text_can_be_matched_without_python():

@@ -2,8 +2,8 @@
 
 import pytest
 
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
-from cyme.monitoring.vitals import TaskSighting
 
 ACTION, LIST = "action", "list"
 ALL = {ACTION, LIST}
@@ -11,7 +11,7 @@ UUID = "5d0e8b3a-62cf-4711-a0b8-3f9c2e7d5a60"
 
 
 def finders(text, **fields):
-    task = TaskSighting(**{"uuid": "id"} | fields)
+    task = TaskSnapshot(**{"uuid": "id"} | fields)
     filters = {
         ACTION: TaskFilter(text=text, in_arguments=True),
         LIST: TaskFilter(text=text, in_arguments=True, is_wide=True),
@@ -60,5 +60,5 @@ def test_an_action_takes_no_more_than_it_is_asked_to(text, fields, expected):
 
 def test_a_filter_finds_the_tasks_whose_arguments_have_gaps():
     matches = matcher(TaskFilter(has_gap=True), lambda _: NOWHERE)
-    assert matches(TaskSighting(uuid="id", args="({'a': {...}},)"))
-    assert not matches(TaskSighting(uuid="id", args="(1,)"))
+    assert matches(TaskSnapshot(uuid="id", args="({'a': {...}},)"))
+    assert not matches(TaskSnapshot(uuid="id", args="(1,)"))

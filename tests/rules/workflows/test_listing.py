@@ -10,8 +10,8 @@ from cyme.features.workflows.rules.listing import (
     with_drops,
     with_tallies,
 )
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.vitals import TaskSighting
 from cyme.monitoring.workflows import Tally, Ties, key_of
 from tests.rules.workflows.tasks import NOW, member, plan, task, unlock
 
@@ -45,8 +45,8 @@ def test_counts_show_a_failure_beyond_the_tasks_that_were_read():
 def test_some_tasks_lead_to_the_others():
     tasks = [task("a"), task("b", root="a", group="G")]
     assert ties_of(tasks) == Ties(uuids=("a",), roots=("a",), groups=("G",))
-    assert key_of(TaskSighting(uuid="b", root="a", group="G")) == "G"
-    assert key_of(TaskSighting(uuid="alone")) is None
+    assert key_of(TaskSnapshot(uuid="b", root="a", group="G")) == "G"
+    assert key_of(TaskSnapshot(uuid="alone")) is None
 
 
 def test_a_state_has_the_words_of_the_page_and_of_celery():

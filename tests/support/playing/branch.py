@@ -1,4 +1,4 @@
-"""A branch with its real use cases and duties, whose ports lead to a scene."""
+"""A branch with its real use cases and loops, whose ports lead to a scene."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ import gevent
 from msgspec import structs
 
 from cyme.application.known import KnownApplications
-from cyme.branch.duties import Duties, make_duties
-from cyme.branch.hosting_circles import ReportsCircle
+from cyme.branch.hosting_binding import LateReports
+from cyme.branch.loops import Loops, make_loops
 from cyme.errors import BrokerRefused
 from cyme.events.event import Event
 from cyme.events.log import Journal
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.mutes.shared import SharedMutes
-from cyme.features.releases.attached.duty import NOTICE_PERIOD_S_MAX
+from cyme.features.releases.attached.loop import NOTICE_PERIOD_S_MAX
 from cyme.features.schedules.unsent import UnsentRuns
 from cyme.features.tokens.shared import SharedTokens
 from cyme.greenlets.part import Part
@@ -70,7 +70,7 @@ class Branch:
         self._records.load()
         parts = self._parts(directory)
         self.service = Service(parts, self._start_hosting)
-        self.duties = self._duties(parts, directory)
+        self.loops = self._loops(parts, directory)
         self.events: list[Event] = []
         parts.journal.subscribe(self.events.append)
         if scene.setup.is_attached:
@@ -195,8 +195,8 @@ class Branch:
             "alert_targets": AlertTargets(None, peers=peers, cluster=APP, clock=clock),
             "mutes": SharedMutes(None, records=records, peers=peers, clock=clock),
             "task_history": HistoryWriter(directory / "tasks", kept_s=7 * DAY_S, bytes_max=2**30),
-            "alerts": lambda: self.duties.alerts.firing(),  # noqa: PLW0108 - they are built later
-            "lasting_findings": lambda: self.duties.alerts.lasting_findings(),  # noqa: PLW0108
+            "alerts": lambda: self.loops.alerts.firing(),  # noqa: PLW0108 - they are built later
+            "lasting_findings": lambda: self.loops.alerts.lasting_findings(),  # noqa: PLW0108
         }
         needed = [each.name for each in structs.fields(Parts) if each.required]
         needed.append("watched_app")
@@ -204,8 +204,8 @@ class Branch:
         chosen: dict[str, Any] = {name: given.get(name) for name in needed}
         return Parts(**chosen)
 
-    def _duties(self, parts: Any, directory: Path) -> Duties:
-        """Build the duties with the wiring of a real branch."""
+    def _loops(self, parts: Any, directory: Path) -> Loops:
+        """Build the loops with the wiring of a real branch."""
         having: Any = SimpleNamespace
         base = having(
             records=parts.records,
@@ -217,13 +217,13 @@ class Branch:
             settings=having(cluster=APP, alert_depths=(), external_url=None, watched_app=None),
             outside_store=None,
         )
-        return make_duties(
+        return make_loops(
             base,
             self.service,
             broker_parts=having(brokers=parts.brokers, lease_of=None),
             supervisor=parts.supervisor,
             unsent_runs=UnsentRuns(parts.journal, parts.clock),
-            hosting=ReportsCircle(),
+            hosting=LateReports(),
         )
 
 
@@ -253,11 +253,11 @@ def running(scene: Scene) -> Iterator[Branch]:
     with TemporaryDirectory(prefix="cyme-play-") as directory, ExitStack() as stack:
         branch = Branch(scene, Path(directory))
         service = branch.service
-        duties = branch.duties
+        loops = branch.loops
         stack.callback(service.stop, REQUEST_S)
         parts: Sequence[Part] = (
             *(service.telemetry, service.settling),
-            *(service.queue_monitor, duties.diagnoses, duties.alerts),
+            *(service.queue_monitor, loops.diagnoses, loops.alerts),
             *(_watching(service) if scene.setup.is_attached else [service.hosting.release_driver]),
         )
         for part in parts:

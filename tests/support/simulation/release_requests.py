@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport, CodeCheck
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version
@@ -170,7 +170,7 @@ def comparison_of(release: Release, reports: Iterable[BranchReport]) -> Comparis
 # --- laws of a step -------------------------------------------------------------------------------
 
 
-def check_step(release: Release, fleet: Fleet, step: Release) -> None:
+def check_step(release: Release, fleet: AppInstances, step: Release) -> None:
     """Raise ``Violation`` if a deploy goes on with less evidence than its driver could get."""
     if release.kind is not ReleaseKind.DEPLOY:
         return

@@ -17,7 +17,7 @@ from functools import cache
 from random import Random
 
 from cyme.features.releases.rules import rollout
-from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -89,7 +89,7 @@ class _Branch(RecordIndex):
         self.is_reconciled = False
         self.was_overtaken = False
         #: The records that it has asked for reports on, and those reports.
-        self.asked: tuple[App, Release, Fleet] | None = None
+        self.asked: tuple[App, Release, AppInstances] | None = None
         self.known_app = _FIRST_APP
         self.latest: Release | None = None
         self.known_instances = list(instances)
@@ -296,7 +296,7 @@ class ReleaseScenario:
         )
         return report_of(release, branch.branch_id, workers)
 
-    # --- driving, as ``cyme.hosting.deploys.duty`` does --------------------------------------
+    # --- driving, as ``cyme.hosting.deploys.loop`` does --------------------------------------
 
     def _driver_for(self, branch: _Branch) -> _Branch:
         driver = next(each for each in self._ranked if _reaches(branch, each))
@@ -343,7 +343,7 @@ class ReleaseScenario:
             if other.latest is not None and _reaches(branch, other):
                 self._receive(branch, other.latest)
 
-    def _fleet(self, branch: _Branch, app: App, release: Release) -> Fleet:
+    def _fleet(self, branch: _Branch, app: App, release: Release) -> AppInstances:
         reports: dict[BranchId, BranchReport] = {}
         silent: set[BranchId] = set()
         for owner in dict.fromkeys([each.owner for each in branch.known_instances]):
@@ -358,7 +358,7 @@ class ReleaseScenario:
             else:
                 silent.add(owner)
                 self._catch_up(branch)
-        return Fleet(
+        return AppInstances(
             driver=branch.branch_id,
             instances=branch.known_instances,
             reports=reports,

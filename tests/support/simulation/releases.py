@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.features.releases.rules.rollout import is_loaded, next_step
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
@@ -95,7 +95,7 @@ class SimulatedReleases:
         self._is_writing = True
         self._life.write(records, written, refused)
 
-    # --- driving, as ``cyme.hosting.deploys.duty`` does --------------------------------------
+    # --- driving, as ``cyme.hosting.deploys.loop`` does --------------------------------------
 
     def drive(self) -> None:
         app = self.app
@@ -136,7 +136,7 @@ class SimulatedReleases:
         ]
         return ranking(f"releases of {APP}", able)[:1] == [self._life.machine.branch]
 
-    def _fleet(self, release: Release) -> Fleet:
+    def _fleet(self, release: Release) -> AppInstances:
         instances = [each for each in self._disk.instances() if each.spec.is_enabled is not False]
         owners = {each.owner for each in instances}
         present = {each for each in owners if self._life.node.cluster.state(each) in PRESENT}
@@ -145,7 +145,7 @@ class SimulatedReleases:
             for branch in sorted(present)
             if (other := self._reached(branch)) and other.releases.latest == release
         }
-        return Fleet(
+        return AppInstances(
             driver=BranchId(self._life.machine.branch),
             instances=sorted(instances, key=lambda each: each.name),
             reports=reports,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState, InstanceStatus
 from tests.support.simulation.machines import Phase, SimulatedWorker
@@ -89,14 +89,14 @@ class SimulatedSupervisor:
         self._life.record(f"finds {instance.name} of {instance.owner} {verdict}")
         self._life.perform(self._life.node.on_examined(self._life.now, instance, verdict, why))
 
-    def _verdict(self, instance: Instance) -> tuple[Verdict, str]:
+    def _verdict(self, instance: Instance) -> tuple[Availability, str]:
         if not self._machine.capable:
-            return Verdict.UNFIT, "the machine lacks its interpreter"
+            return Availability.UNFIT, "the machine lacks its interpreter"
         if not self._world.broker.reached_from(self._machine.name):
-            return Verdict.BROKER_AWAY, "the broker does not answer"
+            return Availability.BROKER_AWAY, "the broker does not answer"
         if self._world.broker.answers(instance.name, instance.owner):
-            return Verdict.ALIVE, "its worker answers"
-        return Verdict.FREE, ""
+            return Availability.ALIVE, "its worker answers"
+        return Availability.FREE, ""
 
     def _reconcile_on_time(self) -> None:
         self._life.after(

@@ -86,7 +86,7 @@ def wrong_watch(_database):
     reports = SimpleNamespace(recent=lambda _: [])
     watch = SimpleNamespace(
         alerts=lambda: alerts,
-        duties=SimpleNamespace(alerts=SimpleNamespace(firing=list)),
+        loops=SimpleNamespace(alerts=SimpleNamespace(firing=list)),
         service=SimpleNamespace(apps=fleet, queues=fleet, task_reports=reports),
     )
     return nullcontext(watch)

@@ -5,7 +5,7 @@ from itertools import takewhile
 import pytest
 
 from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.models import releases
 from cyme.models.branches import BranchInfo
 from cyme.models.records import App, ReleaseKind, ReleaseState, merging
@@ -79,7 +79,7 @@ def test_a_trial_must_cover_each_group_whose_branch_has_reported():
     release = deploy(state=ReleaseState.FIRST, first="w1")
     passed = replace(release, has_passed=True)
     reports = {name: report_of(release, name, ()) for name in ("b1", "b2")}
-    fleet = Fleet(driver="b1", instances=[instance(), instance("w2", "b2")], reports=reports)
+    fleet = AppInstances(driver="b1", instances=[instance(), instance("w2", "b2")], reports=reports)
     check_step(release, replace(fleet, reports={"b1": reports["b1"]}), passed)
     with breaks("broken code stays with the trial"):
         check_step(release, fleet, passed)
@@ -88,7 +88,9 @@ def test_a_trial_must_cover_each_group_whose_branch_has_reported():
 @pytest.mark.parametrize("behaviour", ["crashes", "fails", "hangs"])
 def test_broken_code_that_passes_its_trial_is_reported(behaviour):
     release = deploy(behaviour, state=ReleaseState.FIRST, first="w1")
-    fleet = Fleet(driver="b1", instances=[instance()], reports={"b1": report_of(release, "b1", ())})
+    fleet = AppInstances(
+        driver="b1", instances=[instance()], reports={"b1": report_of(release, "b1", ())}
+    )
     with breaks("broken code stays with the trial"):
         check_step(release, fleet, replace(release, has_passed=True))
 

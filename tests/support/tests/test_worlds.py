@@ -9,7 +9,7 @@ import pytest
 
 from cyme.hosting.cluster.protocol.actions import Halt, ReportEvent
 from cyme.hosting.cluster.protocol.node import Node
-from cyme.hosting.cluster.protocol.ownership_policy import Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from tests.simulation.clusters import APP, formed
 from tests.support.__main__ import main
 from tests.support.simulation import turnover
@@ -212,7 +212,7 @@ def test_an_examination_finds_what_keeps_a_worker_from_running(world, life, chan
     change(world)
     life.supervisor.examine(instance(owner="b2"))
     world.run(1.0)
-    assert lines(world, f"finds w1 of b2 {Verdict[verdict]}")
+    assert lines(world, f"finds w1 of b2 {Availability[verdict]}")
 
 
 def test_a_disabled_instance_gets_no_worker(world):

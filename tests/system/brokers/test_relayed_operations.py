@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from cyme.brokers.events import files
-from cyme.features.settling.duty import UNREAD_S
+from cyme.features.settling.loop import UNREAD_S
 from cyme.models.records import Broker
 from cyme.monitoring.collector import JUDGE_PERIOD_S
 from cyme.monitoring.history.charts import chart

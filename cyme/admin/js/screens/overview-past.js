@@ -61,7 +61,7 @@ async function pastOverview(/** @type {Context} */ context, /** @type {Period} *
       "div",
       { class: "columns" },
       h("div", { class: "stack" }, failures(figures.names, tasks), queues(figures.queues, href)),
-      happenings(events, href),
+      eventList(events, href),
     ),
   ];
 }
@@ -163,7 +163,7 @@ function queues(/** @type {Schema.QueuePeakReply[]} */ peaks, href) {
   return rowsPanel("Deepest queues", rows, "No message waited.");
 }
 
-function happenings(/** @type {Schema.EventReply[]} */ events, href) {
+function eventList(/** @type {Schema.EventReply[]} */ events, href) {
   const rows = events
     .toReversed()
     .slice(0, EVENTS_SHOWN)

@@ -52,7 +52,7 @@ export class TaskFollow {
     this.changed = changed;
     this.state = "PENDING";
     /** @type {Schema.TaskDetailsReply} */
-    this.sighting = null;
+    this.snapshot = null;
     this.badge = h("span", { class: "task-state", role: "status" }, taskBadge("PENDING"));
     this.story = h("div", { class: "task-story" });
     this.outcome = h("div", { class: "task-outcome" });
@@ -65,7 +65,7 @@ export class TaskFollow {
     const parts = [head, this.progress, this.outcome, this.values.node, this.timeline.node];
     this.node = h("div", { class: "task-follow" }, parts);
     if (app) void this.#wait();
-    const hasEnded = () => isFinal(this.state) && isFinal(this.sighting?.state ?? this.state);
+    const hasEnded = () => isFinal(this.state) && isFinal(this.snapshot?.state ?? this.state);
     poll(
       this.#abort.signal,
       () => (hasEnded() ? ENDED_LOOK_MS : LOOK_MS),
@@ -74,7 +74,7 @@ export class TaskFollow {
   }
 
   get isPlain() {
-    return Boolean(this.sighting?.app) && arePlain(this.live, this.sighting.app);
+    return Boolean(this.snapshot?.app) && arePlain(this.live, this.snapshot.app);
   }
 
   close() {
@@ -117,7 +117,7 @@ export class TaskFollow {
   async #untilAskedAgain() {
     for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
       await pause(LOOK_MS);
-      if (!this.sighting || isFinal(this.state) || this.#abort.signal.aborted) return;
+      if (!this.snapshot || isFinal(this.state) || this.#abort.signal.aborted) return;
     }
   }
 
@@ -125,17 +125,17 @@ export class TaskFollow {
   async #look() {
     // The task may have no events. Its result is still read by its id.
     const seen = await this.#seen(this.#abort.signal).catch(() => undefined);
-    const before = this.sighting;
+    const before = this.snapshot;
     if (this.#abort.signal.aborted) return;
-    this.sighting = seen ?? before;
+    this.snapshot = seen ?? before;
     // An unchanged end is not drawn again, so that its text stays selected.
-    if (isFinal(this.state) && JSON.stringify(before) === JSON.stringify(this.sighting)) return;
-    if (before && hasRunAgain(before, this.sighting)) {
-      this.state = this.sighting.state;
+    if (isFinal(this.state) && JSON.stringify(before) === JSON.stringify(this.snapshot)) return;
+    if (before && hasRunAgain(before, this.snapshot)) {
+      this.state = this.snapshot.state;
       this.#isResultDue ||= Boolean(this.result);
       this.result = undefined;
     }
-    this.#showState(this.sighting?.state);
+    this.#showState(this.snapshot?.state);
     // Until that end, the result backend may have the earlier result.
     if (this.#isResultDue && isFinal(this.state)) {
       this.#isResultDue = false;
@@ -145,7 +145,7 @@ export class TaskFollow {
 
   /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
-    if (!this.sighting) {
+    if (!this.snapshot) {
       const query = { q: this.uuid, arguments: "false", limit: 1 }; // another task may have returned this id
       const found = await this.api.get("/cluster/tasks/", { query, signal });
       if (!found.some((task) => task.uuid === this.uuid)) return undefined;
@@ -160,19 +160,19 @@ export class TaskFollow {
   }
 
   draw() {
-    fill(this.badge, taskBadge(shownState(this.state, this.sighting?.due_at)));
-    if (this.sighting) this.timeline.update(this.sighting);
-    write(this.past, earlierFailures(this.sighting));
+    fill(this.badge, taskBadge(shownState(this.state, this.snapshot?.due_at)));
+    if (this.snapshot) this.timeline.update(this.snapshot);
+    write(this.past, earlierFailures(this.snapshot));
     fill(this.story, this.#facts());
     fill(this.relatives, this.#relatives());
-    fill(this.progress, this.state === "STARTED" && this.sighting && progressView(this.sighting));
-    this.values.update(this.sighting, this.result, !this.isPlain);
+    fill(this.progress, this.state === "STARTED" && this.snapshot && progressView(this.snapshot));
+    this.values.update(this.snapshot, this.result, !this.isPlain);
     this.changed(this.state);
   }
 
   /** The error as the events report it. The stored result may come later, or never. */
   #failure() {
-    const { exception, traceback } = this.sighting ?? {};
+    const { exception, traceback } = this.snapshot ?? {};
     if (!exception || !isFinal(this.state)) return null;
     if (this.state !== "UNKNOWN") return failureView(exception, traceback);
     return notice({ kind: "warn", title: `The outcome is not known: ${exception}.`, body: CHECK });
@@ -180,12 +180,12 @@ export class TaskFollow {
 
   /** A viewer of `cyme flower` cannot read the result backend, but has the values from the history. */
   #refused() {
-    return this.sighting && !this.sighting.arguments_note ? null : this.#refusal;
+    return this.snapshot && !this.snapshot.arguments_note ? null : this.#refusal;
   }
 
   #waiting() {
     if (this.#refusal) return this.#refused();
-    if (this.state !== "PENDING" || this.sighting) return null;
+    if (this.state !== "PENDING" || this.snapshot) return null;
     return notice({
       kind: "info",
       title: "No worker has reported this task yet",
@@ -194,7 +194,7 @@ export class TaskFollow {
   }
 
   #facts() {
-    const seen = this.sighting;
+    const seen = this.snapshot;
     const rows = [];
     if (seen) {
       rows.push(
@@ -224,7 +224,7 @@ export class TaskFollow {
   }
 
   #relatives() {
-    const seen = this.sighting;
+    const seen = this.snapshot;
     const child = (/** @type {Schema.ChildReply} */ { uuid, name, state }) =>
       h("li", {}, this.#task(uuid, name), " ", taskBadge(state));
     const rows = [
@@ -254,7 +254,7 @@ export class TaskFollow {
   }
 
   #showOutcome() {
-    const { result, sighting: seen } = this;
+    const { result, snapshot: seen } = this;
     const signature = [this.state, result, seen && [seen.exception, seen.traceback, seen.arguments_note]];
     refill(this.outcome, [signature, this.#problem?.message, Boolean(this.#refusal)], () => {
       if (result) return this.#resultView();

@@ -49,7 +49,7 @@ _REPLY_BYTES_MAX = 256 * 1024
 _REQUEST = b"GET /cluster/authority/ HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
 
-class _Sighting(Struct, frozen=True):
+class _Answer(Struct, frozen=True):
     fingerprint: str
     endpoint: str | None = None
 
@@ -127,7 +127,7 @@ class Lookout:
             return []
         trusted = self.keyring.authority
         endpoints = []
-        for api, seen in _sightings(asked, trusted.certificate, is_one_enough=is_one_enough):
+        for api, seen in _answers(asked, trusted.certificate, is_one_enough=is_one_enough):
             if seen.fingerprint != trusted.fingerprint == self.keyring.fingerprint:
                 self._follow(api, seen.fingerprint)
             if seen.endpoint is not None and seen.endpoint != self.endpoint:
@@ -145,9 +145,9 @@ class Lookout:
         self.keyring.follow(offer)
 
 
-def _sightings(
+def _answers(
     apis: Sequence[str], authority: str, *, is_one_enough: bool
-) -> list[tuple[str, _Sighting]]:
+) -> list[tuple[str, _Answer]]:
     """Ask each address of each API at the same time, and return the verified answers."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(cadata=authority)
@@ -187,7 +187,7 @@ def _sightings(
     return found
 
 
-def _asked(tls: ssl.SSLContext, host: str, port: int) -> _Sighting:
+def _asked(tls: ssl.SSLContext, host: str, port: int) -> _Answer:
     with (
         create_connection((host, port), LOOK_TIMEOUT_S) as plain,
         tls.wrap_socket(plain, server_hostname=CLUSTER_SERVER_NAME) as connection,
@@ -195,4 +195,4 @@ def _asked(tls: ssl.SSLContext, host: str, port: int) -> _Sighting:
     ):
         connection.sendall(_REQUEST)
         response.begin()
-        return msgspec.json.decode(response.read(_REPLY_BYTES_MAX), type=_Sighting)
+        return msgspec.json.decode(response.read(_REPLY_BYTES_MAX), type=_Answer)

@@ -4,7 +4,7 @@ The command writes the backup's digest into the directory first, and the setting
 directory with the digest but without settings is an interrupted restore, which the next one
 replaces. With both, the restore is complete, and a repetition only starts the branch.
 
-The new branch looks for the earlier cluster at the brokers (``cyme.hosting.backups.duty``). The
+The new branch looks for the earlier cluster at the brokers (``cyme.hosting.backups.loop``). The
 command waits a while for the result, and removes the branch again if that cluster runs.
 """
 

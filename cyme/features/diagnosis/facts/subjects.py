@@ -15,9 +15,9 @@ from cyme.features.tasks.use_cases import TaskReports
 from cyme.features.workers.use_cases import Workers
 from cyme.models.names import direct_queue
 from cyme.models.records import App, BranchId, Broker, Instance, Schedule
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.vitals import TaskSighting
 from cyme.values import replace
 
 #: Timeouts for branches to report a task's events, and for workers to list their tasks, in seconds.
@@ -115,19 +115,19 @@ class SubjectFinder(UseCases):
         """Return the branches that may know a task, and that ``tasks`` cannot ask."""
         return self._task_reports.absent_branches()
 
-    def tasks(self, subject: str) -> list[TaskSighting]:
+    def tasks(self, subject: str) -> list[TaskSnapshot]:
         by_text = TaskFilter(text=subject, limit=_NAMED_MAX)
         seen = self._task_reports.recent(by_text, timeout_s=TASKS_TIMEOUT_S)
         return [each for each in seen if subject in {each.uuid, each.name}]
 
-    def successor_of(self, task: TaskSighting) -> str | None:
+    def successor_of(self, task: TaskSnapshot) -> str | None:
         return self._task_reports.successor_of(task)
 
     def is_task_name(self, subject: str) -> bool:
         applications = (self._find_application(None, app) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
 
-    def queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
+    def queues_of(self, subject: str, tasks: Iterable[TaskSnapshot]) -> frozenset[str] | None:
         """Return the queues of tasks; None if neither events nor workers report any."""
         names = {each.queue for each in tasks if each.queue}
         holders = {each.instance for each in tasks if each.instance and not each.queue}

@@ -12,7 +12,7 @@ from cyme.features.diagnosis.rules.findings import (
     stops_a_queue,
 )
 from cyme.models.tasks import TaskState
-from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.text.words import duration
 from cyme.values import replace
 
@@ -25,7 +25,7 @@ _OVER: Final = {
 }
 
 
-def over(task: TaskSighting, now: float) -> str:
+def over(task: TaskSnapshot, now: float) -> str:
     """Return how a task ended; empty if it has not ended."""
     if task.state == TaskState.UNKNOWN:
         return (
@@ -42,7 +42,7 @@ def over(task: TaskSighting, now: float) -> str:
     return f"{task.name or 'The task'} {_OVER[task.state]}{where}{ago}{why}."
 
 
-def unlocated(task: TaskSighting | None, now: float) -> str:
+def unlocated(task: TaskSnapshot | None, now: float) -> str:
     """Return what is known of an open task that no worker is known to have."""
     if task is None:
         return (

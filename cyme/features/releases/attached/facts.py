@@ -49,11 +49,11 @@ from cyme.models.releases.outages import Outages, ages_s
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.accounts.record import Account
 from cyme.monitoring.accounts.samples import Sides
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.heard_workers import DEPARTED_AFTER_S
 from cyme.monitoring.listing.filters import TaskFilter
 from cyme.monitoring.missing_periods import within
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.store.group_releases import stored_histories
 from cyme.store.groups import stored_groups
 from cyme.values import replace
@@ -151,7 +151,7 @@ class AttachedFacts(UseCases):
         since = min(each.began_at for each in trials) - DETAILED_S
         return self._account_reports.with_workers(app, since=since)
 
-    def all_running(self, app: str, trials: Sequence[GroupRelease]) -> list[TaskSighting] | None:
+    def all_running(self, app: str, trials: Sequence[GroupRelease]) -> list[TaskSnapshot] | None:
         """Return the running tasks for all trials at once; None if each needs its own search."""
         if len(trials) == 1:
             return None
@@ -166,7 +166,7 @@ class AttachedFacts(UseCases):
         record: Release,
         workers: Sequence[RunningWorker],
         accounts: Sequence[Account] | None,
-        all_running: Sequence[TaskSighting] | None = None,
+        all_running: Sequence[TaskSnapshot] | None = None,
     ) -> Comparison:
         """Compare the tasks of a group's new workers with the earlier tasks of that group."""
         app = record.app
@@ -246,8 +246,8 @@ class AttachedFacts(UseCases):
         app: str,
         trial: GroupRelease,
         workers: Sequence[RunningWorker],
-        all_running: Sequence[TaskSighting] | None,
-    ) -> list[TaskSighting]:
+        all_running: Sequence[TaskSnapshot] | None,
+    ) -> list[TaskSnapshot]:
         """Return the running tasks, without those that only seem to go on in an ended process."""
         by_node: dict[str, list[RunningWorker]] = {}
         for each in workers[-NODES_MAX:]:
@@ -263,7 +263,7 @@ class AttachedFacts(UseCases):
     def _confirmed(
         self,
         tasks: Comparison,
-        running: Sequence[TaskSighting],
+        running: Sequence[TaskSnapshot],
         new: Sequence[RunningWorker],
         memory: _Memory,
     ) -> Comparison:
@@ -300,7 +300,7 @@ def _matters(ended: RunningWorker, trial_began_at: float, now: float) -> bool:
     return ended.seen_at >= min(trial_began_at, now - kept_s)
 
 
-def _may_run(worker: RunningWorker, task: TaskSighting) -> bool:
+def _may_run(worker: RunningWorker, task: TaskSnapshot) -> bool:
     is_own = worker.node == task.worker and task.at >= worker.started_at - START_MARGIN_S
     # A platform may give a new worker the node name of the one that it replaces.
     return is_own and worker.runs and task.release in (None, worker.release)

@@ -7,8 +7,8 @@ from typing import Final
 import gevent
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.releases.attached.duty import AttachedReleases
 from cyme.features.releases.attached.facts import AttachedFacts
+from cyme.features.releases.attached.loop import AttachedReleases
 from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.verdicts import AppVerdicts, Judgement

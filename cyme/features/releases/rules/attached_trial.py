@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from math import inf
 
 from cyme.features.releases.rules.blame import Health
-from cyme.features.releases.rules.fleet import BranchReport, Fleet
+from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.features.releases.rules.noticing import is_gone
 from cyme.features.releases.rules.report import named
 from cyme.features.releases.rules.rollout import Rollout
@@ -66,7 +66,7 @@ def next_step(
         return noted if has_time_left else _without_workers(noted, now)
     title = group_title(trial.group)
     here = BranchId(record.stamp.origin)
-    fleet = Fleet(
+    fleet = AppInstances(
         driver=here,
         instances=(),
         reports={here: BranchReport(workers=(_progress(title, new, since, watched_s, now),))},

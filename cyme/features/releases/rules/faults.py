@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from cyme.features.releases.rules.fleet import CodeCheck, Fleet, GateRun
+from cyme.features.releases.rules.fleet import AppInstances, CodeCheck, GateRun
 from cyme.models.names import as_name
 from cyme.models.records import BranchId, Release, ReleaseKind
 from cyme.models.releases import (
@@ -37,7 +37,7 @@ class Faults(Struct, frozen=True):
     """Judges the reports of one step. Each fault is in words, and empty if there is none."""
 
     release: Release
-    fleet: Fleet
+    fleet: AppInstances
     workers: Mapping[str, WorkerProgress]  # those that the release waits for
     owners: Mapping[str, BranchId]
 

@@ -60,7 +60,7 @@ class BranchReport(Struct, frozen=True, kw_only=True):
     outages_s: Outages = ()
 
 
-class Fleet(Struct, frozen=True, kw_only=True):
+class AppInstances(Struct, frozen=True, kw_only=True):
     """The enabled instances of an app, and what the driving branch has heard of them."""
 
     driver: BranchId

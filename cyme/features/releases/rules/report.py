@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 
 from cyme.features.releases.rules.blame import Health
-from cyme.features.releases.rules.fleet import Fleet
+from cyme.features.releases.rules.fleet import AppInstances
 from cyme.features.releases.rules.task_comparison import Tally
 from cyme.models.names import is_stand_in
 from cyme.models.records import Release, ReleaseKind
@@ -23,7 +23,7 @@ def named(names: Iterable[str]) -> str:
     return ", ".join(every[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
+def verdict(release: Release, fleet: AppInstances, tried: Sequence[str]) -> str:
     """Return what the workers on trial have shown, and which groups had no trial."""
     stand_ins = {each.name for each in fleet.instances if is_stand_in(each.name, each.queues)}
     groups = {name: fleet.groups.get(name, "") for name in tried}
@@ -55,7 +55,7 @@ def verdict(release: Release, fleet: Fleet, tried: Sequence[str]) -> str:
     return "; ".join(notes)
 
 
-def _without_outcome(fleet: Fleet, tried: Sequence[str]) -> list[str]:
+def _without_outcome(fleet: AppInstances, tried: Sequence[str]) -> list[str]:
     if fleet.tasks.has_gaps:
         return ["these counts may lack tasks that Cyme has dropped"]
     if unreported := named(task for name in tried for task in fleet.tasks.of(name).unreported):
@@ -80,7 +80,7 @@ def _tasks_of(tasks: Tally, release: Release) -> str:
     return "answers, but received no task during the check" if is_deploy else "answers"
 
 
-def untried(release: Release, fleet: Fleet) -> str:
+def untried(release: Release, fleet: AppInstances) -> str:
     """Return the verdict of a release that no worker has run."""
     gate = f", so the gate {release.gate} did not run" if release.gate else ""
     has_loaded = any(each.digest for each in fleet.checks.values())

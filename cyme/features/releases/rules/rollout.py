@@ -38,7 +38,7 @@ from math import inf
 from cyme.features.releases.rules import code, report
 from cyme.features.releases.rules.changes import ON_PURPOSE
 from cyme.features.releases.rules.faults import Faults
-from cyme.features.releases.rules.fleet import Fleet, GateRun
+from cyme.features.releases.rules.fleet import AppInstances, GateRun
 from cyme.features.releases.rules.report import NAMED_MAX, named
 from cyme.models.names import as_name, is_stand_in
 from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
@@ -79,7 +79,7 @@ DOUBTS_MAX = 20
 UNSEEN_MAX = 100
 
 
-def next_step(release: Release, fleet: Fleet) -> Release:
+def next_step(release: Release, fleet: AppInstances) -> Release:
     """Return the release after its next step, or unchanged if it has to wait."""
     rollout = Rollout(release, fleet)
     step = rollout.next_step()
@@ -90,13 +90,13 @@ def next_step(release: Release, fleet: Fleet) -> Release:
     return step if step.waits_for == waits_for else replace(step, waits_for=waits_for)
 
 
-def is_loaded(fleet: Fleet) -> bool:
+def is_loaded(fleet: AppInstances) -> bool:
     """Return whether the new code has loaded on all branches that were asked."""
     checks = fleet.checks.values()
     return not fleet.silent and all(check.has_ended and not check.error for check in checks)
 
 
-def stranded(release: Release, fleet: Fleet) -> list[Instance]:
+def stranded(release: Release, fleet: AppInstances) -> list[Instance]:
     """Return the workers of the trial that cannot go back, because their branches are gone.
 
     Such a worker outlives its branch and would go on failing tasks. It is shut down through the
@@ -112,7 +112,7 @@ def stranded(release: Release, fleet: Fleet) -> list[Instance]:
 class Rollout:
     """One decision. A method that returns ``self.release`` unchanged makes the release wait."""
 
-    def __init__(self, release: Release, fleet: Fleet) -> None:
+    def __init__(self, release: Release, fleet: AppInstances) -> None:
         self.release = release
         self.fleet = fleet
         self.is_deploy = release.kind is ReleaseKind.DEPLOY

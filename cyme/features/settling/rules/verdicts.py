@@ -40,7 +40,7 @@ LONG_RUN_S: Final = 10.0
 MAY_HAVE_ENDED: Final = "its worker no longer has it; it has ended, or it is back at the broker"
 
 
-class Verdict(NamedTuple):
+class Settlement(NamedTuple):
     """The state that a task gets.
 
     Attributes:
@@ -54,7 +54,7 @@ class Verdict(NamedTuple):
     is_final: bool = False
 
 
-def verdict_on(held: QuietTask, evidence: Evidence) -> Verdict | None:
+def verdict_on(held: QuietTask, evidence: Evidence) -> Settlement | None:
     """Return the new state of a task; None if it stays as it is."""
     task = held.task
     is_listed = task.uuid in evidence.listed
@@ -70,7 +70,7 @@ def verdict_on(held: QuietTask, evidence: Evidence) -> Verdict | None:
     return None if process is Process.MAY_HAVE_IT else _of_left(held, evidence, process)
 
 
-def _of_left(held: QuietTask, evidence: Evidence, process: Process) -> Verdict:
+def _of_left(held: QuietTask, evidence: Evidence, process: Process) -> Settlement:
     """Return the state of a task that its worker does not have any more."""
     task = held.task
     has_listened = _has_listened(held, evidence, process)
@@ -83,12 +83,12 @@ def _of_left(held: QuietTask, evidence: Evidence, process: Process) -> Verdict:
         if evidence.acks_late.get(task.uuid) is False:  # the broker has forgotten its message
             return _unknown(WhyUnknown.UNHEARD)
     if _may_wait(held, evidence):
-        return Verdict(TaskEventKind.REQUEUED, MAY_HAVE_ENDED)
+        return Settlement(TaskEventKind.REQUEUED, MAY_HAVE_ENDED)
     return _unknown(_why_gone(held, evidence))
 
 
-def _unknown(reason: WhyUnknown, *, is_final: bool = False) -> Verdict:
-    return Verdict(TaskEventKind.UNKNOWN, reason.value, is_final)
+def _unknown(reason: WhyUnknown, *, is_final: bool = False) -> Settlement:
+    return Settlement(TaskEventKind.UNKNOWN, reason.value, is_final)
 
 
 def _has_listened(held: QuietTask, evidence: Evidence, process: Process) -> bool:
@@ -109,18 +109,18 @@ def _has_listened(held: QuietTask, evidence: Evidence, process: Process) -> bool
 # --- deaths --------------------------------------------------------------------------------------
 
 
-def _of_death(held: QuietTask, evidence: Evidence) -> Verdict:
+def _of_death(held: QuietTask, evidence: Evidence) -> Settlement:
     task = held.task
     acks_late = evidence.acks_late.get(task.uuid)
     if task.kind is RECEIVED or acks_late or task.uuid in evidence.listed:
-        return Verdict(TaskEventKind.REQUEUED, is_final=True)
+        return Settlement(TaskEventKind.REQUEUED, is_final=True)
     if acks_late is None:
-        return Verdict(TaskEventKind.REQUEUED, MAY_HAVE_ENDED, is_final=True)
+        return Settlement(TaskEventKind.REQUEUED, MAY_HAVE_ENDED, is_final=True)
     if task.uuid in evidence.cancelled:
         return _unknown(WhyUnknown.CANCELLED, is_final=True)
     if _may_have_ended_first(held, evidence):
         return _unknown(WhyUnknown.DIED, is_final=True)
-    return Verdict(LOST, WHY_LOST, is_final=True)
+    return Settlement(LOST, WHY_LOST, is_final=True)
 
 
 def _may_have_ended_first(held: QuietTask, evidence: Evidence) -> bool:
@@ -147,14 +147,14 @@ def _may_have_ended_first(held: QuietTask, evidence: Evidence) -> bool:
     return runs_fewer(worker, started) if broken is None else broken.active < started
 
 
-def _of_lost(held: QuietTask, evidence: Evidence) -> Verdict | None:
+def _of_lost(held: QuietTask, evidence: Evidence) -> Settlement | None:
     """Take a loss back if the worker was only cut off."""
     task = held.task
     answer = evidence.answers.get(task.worker)
     if answer is None or not is_from_process_of(held, answer, evidence.signs.now):
         return None
     if evidence.listed.get(task.uuid) == task.worker:
-        return Verdict(STARTED, is_final=True)
+        return Settlement(STARTED, is_final=True)
     return _unknown(WhyUnknown.UNHEARD)
 
 

@@ -72,6 +72,7 @@ _NAMES = {
     "PlannedMove": "Move",
     "RunningWorker": "UnmanagedWorker",
     "TaskOutcome": "Outcome",
+    "TaskSnapshot": "TaskSighting",
 }
 
 #: These types are read with the limits of the wire format, because they may be stored like records

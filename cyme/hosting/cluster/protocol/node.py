@@ -28,7 +28,7 @@ from cyme.hosting.cluster.protocol.messages import (
     Summaries,
 )
 from cyme.hosting.cluster.protocol.ownership import Ownership
-from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
+from cyme.hosting.cluster.protocol.ownership_policy import Availability, OwnershipPolicy
 from cyme.hosting.cluster.protocol.peers import PeerTracker
 from cyme.hosting.cluster.protocol.pings import Pings
 from cyme.hosting.cluster.protocol.sync import Sync, SyncSchedule
@@ -300,7 +300,7 @@ class Node:
         return self._done(now)
 
     def on_examined(
-        self, now: float, instance: Instance, verdict: Verdict, why: str = ""
+        self, now: float, instance: Instance, verdict: Availability, why: str = ""
     ) -> list[NodeAction]:
         self._check_stall(now)
         self._actions += self.ownership.on_examined(now, instance, verdict, why)

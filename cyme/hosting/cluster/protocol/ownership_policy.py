@@ -28,7 +28,7 @@ _TAKEOVER_S = 30.0
 Labels = tuple[tuple[str, str], ...]
 
 
-class Verdict(StrEnum):
+class Availability(StrEnum):
     FREE = "free"  # no worker runs it, and this branch can
     ALIVE = "alive"  # its owner's worker answers: it is left alone
     BROKER_AWAY = "broker-away"  # the broker cannot be asked: try again later

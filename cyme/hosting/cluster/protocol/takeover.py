@@ -26,10 +26,10 @@ from msgspec import Struct
 from cyme.hosting.cluster.protocol.actions import Examine, NodeAction, ReportEvent, Write
 from cyme.hosting.cluster.protocol.cluster_state import ClusterState, Configuration
 from cyme.hosting.cluster.protocol.ownership_policy import (
+    Availability,
     OwnershipPolicy,
     Room,
     TakeoverOrder,
-    Verdict,
     settled,
     takes,
 )
@@ -125,7 +125,7 @@ class Takeovers:
         return actions
 
     def on_examined(
-        self, now: float, instance: Instance, verdict: Verdict, why: str
+        self, now: float, instance: Instance, verdict: Availability, why: str
     ) -> list[NodeAction]:
         """Take over an instance that is free; otherwise try again later."""
         takeover = self._takeovers.get(instance.name)
@@ -138,13 +138,13 @@ class Takeovers:
         owner = takeover.record.owner
         match verdict:
             # The pause grows with the rank, so that not all candidates ask the broker at once.
-            case Verdict.ALIVE if owner not in self._view.deleted():
+            case Availability.ALIVE if owner not in self._view.deleted():
                 pause_s = self._policy.alive_s * (takeover.rank + 1)
                 reason = "its worker is still alive, so it is not taken over"
-            case Verdict.BROKER_AWAY:
+            case Availability.BROKER_AWAY:
                 pause_s = self._policy.retry_s * (takeover.rank + 1)
                 reason = "this branch cannot check whether its worker is alive"
-            case Verdict.UNFIT:
+            case Availability.UNFIT:
                 pause_s = self._policy.unfit_s
                 reason = "this machine cannot run it"
             case _:

@@ -21,10 +21,10 @@ from cyme.hosting.supervisor.rules.state import (
     DesiredState,
     Memory,
     PendingEvent,
-    Policy,
     Signal,
     Situation,
     Stop,
+    Timeouts,
 )
 from cyme.hosting.supervisor.rules.stopping import begin_stop, holds_successor_up, stop_of_silent
 from cyme.models.status import IN_TURN, WITHOUT_BROKER, InstanceState
@@ -321,7 +321,7 @@ def _misplaced(wanted: Sequence[str], actual: Sequence[str]) -> list[str]:
 # --- reporting -----------------------------------------------------------------------------------
 
 
-def trouble_of(desired: DesiredState, memory: Memory, policy: Policy, now: float) -> str:
+def trouble_of(desired: DesiredState, memory: Memory, policy: Timeouts, now: float) -> str:
     """Return what keeps an instance from doing its work, in words; empty if nothing does.
 
     An instance that fails repeatedly is in trouble until it has run well for a while, even during

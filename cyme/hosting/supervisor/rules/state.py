@@ -44,7 +44,7 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
 CLEAN = RestartRecord()
 
 
-class Policy(Struct, frozen=True, kw_only=True):
+class Timeouts(Struct, frozen=True, kw_only=True):
     """The supervisor's timeouts, in seconds."""
 
     start_timeout_s: float = 60.0  # from the start of a worker to its first answer
@@ -77,7 +77,7 @@ class DesiredState(Struct, frozen=True, kw_only=True):
     answers_when_busy: bool = True  # whether its pool leaves the main process free to answer
     runs_greenlets: bool = False
     restarts_asked: int = 0  # how often a restart was asked for
-    stop_timeout_s: float | None = None  # as in ``Policy``, from its instance or app
+    stop_timeout_s: float | None = None  # as in ``Timeouts``, from its instance or app
     soft_shutdown_s: float = 0.0  # how long Celery lets its tasks go on after QUIT
     max_memory_bytes: int | None = None  # for all processes of its worker together
     may_overlap: bool = True  # whether its next worker may start while the last finishes its tasks
@@ -309,6 +309,6 @@ class Situation(Struct, frozen=True):
 
     desired: DesiredState
     observed: ObservedState
-    policy: Policy
+    policy: Timeouts
     name: str
     now: float

@@ -27,10 +27,10 @@ from cyme.hosting.supervisor.rules.state import (
     Leaving,
     Memory,
     PendingEvent,
-    Policy,
     Signal,
     Situation,
     Stop,
+    Timeouts,
     WorkerAction,
 )
 from cyme.models.status import InstanceState
@@ -223,7 +223,7 @@ def _has_done(case: Situation, stop: Stop, process_status: ProcessStatus | None)
     return is_empty and case.now - stop.busy_at >= case.policy.kill_timeout_s
 
 
-def _is_overdue(stop: Stop, policy: Policy, now: float) -> bool:
+def _is_overdue(stop: Stop, policy: Timeouts, now: float) -> bool:
     """Return whether a silent worker has had its time to end, or to release its queues."""
     return stop.was_silent and now - stop.since >= policy.kill_timeout_s
 
@@ -238,7 +238,7 @@ def _is_stuck(case: Situation, stop: Stop, process_status: ProcessStatus | None)
     return process_status.cpu_s - stop.cpu_s < IDLE_SHARE * waited_s
 
 
-def holds_successor_up(desired: DesiredState, stop: Stop, policy: Policy, now: float) -> bool:
+def holds_successor_up(desired: DesiredState, stop: Stop, policy: Timeouts, now: float) -> bool:
     """Return whether a silent worker stays for its tasks, although another one should run."""
     return desired.runs and stop.signal == "TERM" and _is_overdue(stop, policy, now)
 

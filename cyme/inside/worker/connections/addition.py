@@ -26,7 +26,7 @@ from celery import current_task
 
 from cyme.inside.worker.connections import green_control, taken_messages
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 
 #: Callers open other connections while one command keeps the shared one for this many seconds.
 SHARED_CONNECTION_WAIT_S = 2.0
@@ -39,8 +39,8 @@ def install(hooks: Hooks) -> None:
         sharing = _Sharing(hooks.worker, hooks.life)
         hooks.wrap(transport.Channel, "__init__", sharing.open_channel)
         # The consumer's last commands would hang on a dead connection.
-        hooks.on(Happening.CONNECTION_LOST, lambda _error: sharing.disconnect())
-        hooks.on(Happening.CONNECTED, sharing.follow)
+        hooks.on(LifecycleEvent.CONNECTION_LOST, lambda _error: sharing.disconnect())
+        hooks.on(LifecycleEvent.CONNECTED, sharing.follow)
         green_control.install(hooks)
         taken_messages.install(hooks, transport.Channel)
 

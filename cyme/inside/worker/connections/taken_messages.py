@@ -10,13 +10,13 @@ from functools import partial
 from typing import Any
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 
 
 def install(hooks: Hooks, channel_class: Any) -> None:
     unrecorded: list[Any] = []
     hooks.wrap(channel_class.QoS, "append", partial(_record, hooks.worker, unrecorded))
-    hooks.on(Happening.CONNECTED, partial(_return, unrecorded))
+    hooks.on(LifecycleEvent.CONNECTED, partial(_return, unrecorded))
 
 
 def _record(

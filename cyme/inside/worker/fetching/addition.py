@@ -35,7 +35,7 @@ from cyme.inside.worker.fetching.replies import Refused
 from cyme.inside.worker.fetching.reserved import ReservedTasks
 from cyme.inside.worker.fetching.starts import Starts
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 from cyme.inside.worker.passing_on import is_passed_on, pass_on_waiting
 from cyme.inside.worker.running_jobs import keep_running_jobs
 from cyme.inside.worker.slots import in_pool
@@ -63,9 +63,9 @@ def install(hooks: Hooks) -> None:
     fetching = Fetching(kombu, messages, hooks.life, can_block=hooks.can_tasks_block)
     note_queues(hooks)
     hooks.add_step("consumer", ReportSession, fetching=fetching)
-    hooks.on(Happening.CONSUMING, fetching.start)
-    hooks.on(Happening.CONSUMER_STOPPED, fetching.stop)
-    hooks.on(Happening.SILENT, fetching.give_back_waiting)
+    hooks.on(LifecycleEvent.CONSUMING, fetching.start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, fetching.stop)
+    hooks.on(LifecycleEvent.SILENT, fetching.give_back_waiting)
     hooks.on_withdrawal(fetching.withdraw)
     hooks.extend_consumer(_Waking, fetching=fetching)
     keep_running_jobs(hooks)

@@ -13,7 +13,7 @@ from typing import Any
 
 from cyme.inside.worker.fetching.messages import Messages
 from cyme.inside.worker.fetching.stand_in import StandIn
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.redis_pools import private_pool

@@ -6,7 +6,7 @@ worker's state from ``Life``. ``steps`` alone observes Celery. ``mismatches`` en
 of an addition that does not fit.
 
 ==========================  =======================================================================
-in the life of a worker     happenings, in their order
+in the life of a worker     lifecycle events, in their order
 ==========================  =======================================================================
 start                       ``STARTED``, ``CONNECTED``, ``CONSUMING``
 fork                        ``FORKED``, in the new process. It has none of the worker's threads.

@@ -16,7 +16,7 @@ from typing import Any
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life import happenings
+from cyme.inside.worker.life import lifecycle
 
 _MISMATCHES = (AttributeError, ImportError, TypeError)
 _OWN_PACKAGE = __name__.partition(".")[0]  # the small wheel renames it
@@ -46,7 +46,7 @@ class Withdrawals:
 
     def _cause_of(self, error: Exception) -> str:
         modules = [it.f_globals.get("__name__", "") for it, _ in walk_tb(error.__traceback__)]
-        if modules[-1].partition(".")[0] != _OWN_PACKAGE and happenings.__name__ not in modules:
+        if modules[-1].partition(".")[0] != _OWN_PACKAGE and lifecycle.__name__ not in modules:
             return ""
         for module in reversed(modules):
             name = self._owners.get(module) or self._owners.get(module.rpartition(".")[0])

@@ -1,4 +1,4 @@
-"""Observes Celery, and announces the happenings of ``life``."""
+"""Observes Celery, and announces the events of ``life``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from celery import bootsteps
 
 from cyme.inside.private_connections import follow
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 
 
 class WorkerLife(bootsteps.StartStopStep):  # type: ignore[misc]
@@ -18,13 +18,13 @@ class WorkerLife(bootsteps.StartStopStep):  # type: ignore[misc]
     life: Life
 
     def start(self, worker: Any) -> None:
-        self.life.announce(Happening.STARTED, worker)
+        self.life.announce(LifecycleEvent.STARTED, worker)
 
     def close(self, worker: Any) -> None:
-        self.life.announce(Happening.STOPPING, worker)
+        self.life.announce(LifecycleEvent.STOPPING, worker)
 
     def stop(self, worker: Any) -> None:
-        self.life.announce(Happening.DRAINING, worker)
+        self.life.announce(LifecycleEvent.DRAINING, worker)
 
     def terminate(self, worker: Any) -> None:
         self.life.is_cold = True
@@ -38,7 +38,7 @@ class ConsumerLife(bootsteps.StartStopStep):  # type: ignore[misc]
     life: Life
 
     def start(self, consumer: Any) -> None:
-        self.life.announce(Happening.CONSUMING, consumer)
+        self.life.announce(LifecycleEvent.CONSUMING, consumer)
 
     def stop(self, _consumer: Any) -> None:
         self.life.stop_consuming()  # Celery also stops a step that it has not started
@@ -58,11 +58,11 @@ class ObservedConsumer:
         # All Sentinels of a list lead to one server.
         master = connection.transport_options.get("master_name")
         self.cyme_life.server = master or connection.as_uri()
-        self.cyme_life.announce(Happening.CONNECTED, connection)
+        self.cyme_life.announce(LifecycleEvent.CONNECTED, connection)
         return connection
 
     def on_connection_error_after_connected(self, exc: BaseException) -> None:
-        self.cyme_life.announce(Happening.CONNECTION_LOST, exc)
+        self.cyme_life.announce(LifecycleEvent.CONNECTION_LOST, exc)
         super().on_connection_error_after_connected(exc)  # type: ignore[misc]
 
     def shutdown(self) -> None:
@@ -70,19 +70,19 @@ class ObservedConsumer:
         try:
             super().shutdown()  # type: ignore[misc]
         finally:
-            self.cyme_life.announce(Happening.ENDED)
+            self.cyme_life.announce(LifecycleEvent.ENDED)
 
 
 def on_process_init(life: Life, **_: object) -> None:
     if life.is_forked:  # a solo pool sends the signal too
-        life.announce(Happening.FORKED)
+        life.announce(LifecycleEvent.FORKED)
 
 
 def on_shutting_down(life: Life, **_: object) -> None:
-    life.announce(Happening.ASKED_TO_STOP)
+    life.announce(LifecycleEvent.ASKED_TO_STOP)
 
 
 def wait_for_soft_shutdown(life: Life, wait: Callable[[], None]) -> None:
     """Celery sends its signal only after this wait."""
-    life.announce(Happening.ASKED_TO_STOP)
+    life.announce(LifecycleEvent.ASKED_TO_STOP)
     wait()

@@ -17,7 +17,7 @@ from kombu import Queue
 from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 from cyme.inside.worker.limits import receipts
 from cyme.inside.worker.limits.awaited import AwaitingConsumer, OwnLimits
 from cyme.inside.worker.limits.departure import Departure
@@ -77,11 +77,11 @@ def install(hooks: Hooks) -> None:
     hooks.on_event(["task-received"], partial(receipts.on_received, hooks.points))
     hooks.on_event(["task-revoked"], receipts.show)
     hooks.before_start(limiter)
-    hooks.on(Happening.CONNECTED, limiter.reconnect)
-    hooks.on(Happening.CONSUMING, limiter.start)
-    hooks.on(Happening.CONSUMER_STOPPED, limiter.stop)
-    hooks.on(Happening.DRAINING, limiter.begin_departure)
-    hooks.on(Happening.ENDED, limiter.finish_departure)
+    hooks.on(LifecycleEvent.CONNECTED, limiter.reconnect)
+    hooks.on(LifecycleEvent.CONSUMING, limiter.start)
+    hooks.on(LifecycleEvent.CONSUMER_STOPPED, limiter.stop)
+    hooks.on(LifecycleEvent.DRAINING, limiter.begin_departure)
+    hooks.on(LifecycleEvent.ENDED, limiter.finish_departure)
 
 
 class Limiter(Gate):

@@ -24,7 +24,7 @@ from celery.worker.consumer import Events
 
 from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.native_threads import has_greenlets
 from cyme.inside.worker.outbox.backlog import Backlog, Item
 from cyme.inside.worker.outbox.event_routes import EventsToBroker, EventsToFiles
@@ -64,7 +64,7 @@ def install(hooks: Hooks) -> None:
             outbox_of(hooks), hooks.points, driver, can_tasks_block=hooks.can_tasks_block
         )
         hooks.wrap(Events, "start", start.on_connected)
-        hooks.on(Happening.STOPPING, start.on_stopping)
+        hooks.on(LifecycleEvent.STOPPING, start.on_stopping)
 
 
 class _Start:

@@ -9,7 +9,7 @@ from typing import Any
 from celery import bootsteps
 
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.outbox.backlog import Item
 from cyme.inside.worker.outbox.events import FAILURES, is_of_task
 from cyme.inside.worker.outbox.sender import Sender, Trouble
@@ -77,8 +77,8 @@ def outbox_of(hooks: Hooks) -> Outbox:
     if outbox is None:
         outbox = Outbox()
         hooks.add_step("worker", OutboxReport, outbox=outbox)
-        hooks.shared.on(Happening.CONNECTED, outbox.reconnect)
-        hooks.shared.on(Happening.ENDED, outbox.finish)
+        hooks.shared.on(LifecycleEvent.CONNECTED, outbox.reconnect)
+        hooks.shared.on(LifecycleEvent.ENDED, outbox.finish)
         hooks.after(lambda: setattr(hooks.worker, "cyme_outbox", outbox))
     return outbox
 

@@ -12,7 +12,7 @@ from math import inf
 from typing import Any, NamedTuple, Protocol
 
 from cyme.inside.worker.error_texts import error_text
-from cyme.inside.worker.life.happenings import Life
+from cyme.inside.worker.life.lifecycle import Life
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.native_threads import native
 from cyme.inside.worker.outbox.backlog import LARGE_ITEM_BYTES, Backlog, Item

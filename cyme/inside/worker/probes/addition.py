@@ -17,7 +17,7 @@ from celery.worker.state import total_count
 
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening, Life
+from cyme.inside.worker.life.lifecycle import Life, LifecycleEvent
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.probes.broker_checks import has_waiting
 from cyme.inside.worker.probes.evidence import (
@@ -55,9 +55,9 @@ def install(hooks: Hooks) -> None:
     monitor = Monitor(hooks.worker, hooks.life, file, tasks)
     serving = Serving(file, needs_process=hooks.do_tasks_share_process)
     hooks.extend_consumer(_Observed, monitor=monitor)
-    hooks.on(Happening.STARTED, monitor.start)  # its threads come after the pool's first forks
-    hooks.on(Happening.FORKED, monitor.note_process)
-    hooks.on(Happening.CONNECTION_LOST, monitor.note_disconnect)
+    hooks.on(LifecycleEvent.STARTED, monitor.start)  # its threads come after the pool's first forks
+    hooks.on(LifecycleEvent.FORKED, monitor.note_process)
+    hooks.on(LifecycleEvent.CONNECTION_LOST, monitor.note_disconnect)
     hooks.on_message(monitor.on_message)
     tasks.install(hooks)
     hooks.connect(signals.celeryd_after_setup, serving.start)

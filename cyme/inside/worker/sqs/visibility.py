@@ -51,7 +51,7 @@ from kombu.transport import get_transport_cls
 from cyme.inside.sqs_requests import BATCH_MAX, TRY_AGAIN, change_visibility, numbers_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.life.happenings import Happening
+from cyme.inside.worker.life.lifecycle import LifecycleEvent
 from cyme.inside.worker.native_threads import has_greenlets, native
 from cyme.inside.worker.passing_on import pass_on, slots_of
 from cyme.inside.worker.sqs.extension_requests import (
@@ -115,7 +115,7 @@ def _requests_for(hooks: Hooks) -> Requests:
     if not has_greenlets():
         return Requests(hooks.app)
     requests = RequestsInChild(hooks.app)
-    hooks.on(Happening.STARTED, requests.fork)
+    hooks.on(LifecycleEvent.STARTED, requests.fork)
     return requests
 
 

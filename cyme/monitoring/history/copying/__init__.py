@@ -6,7 +6,7 @@ with all others when the branches or its volumes change. So it knows for which v
 
 All data is pushed, because a branch that stops can still call but no longer answers.
 
-* ``duty`` builds the other parts, and runs the rounds.
+* ``loop`` builds the other parts, and runs the rounds.
 * ``inventories`` knows which branch has which volume.
 * ``copies`` tells readers which branches they need.
 * ``sender`` and ``receiver`` are the two ends of a transfer.

@@ -29,7 +29,7 @@ WATCHES = 2
 #: Periodic work costs far more than the workers do. So the watches judge as rarely as they do for a
 #: large fleet, and write their history less often.
 _PERIODS_S = {
-    "cyme.features.releases.attached.duty.NOTICE_PERIOD_S": 5.0,
+    "cyme.features.releases.attached.loop.NOTICE_PERIOD_S": 5.0,
     "cyme.features.releases.attached.use_cases.VERDICT_POLL_S": 5.0,
     "cyme.features.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
     "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
@@ -154,7 +154,7 @@ class Pipeline:
             if alert.app != harmed:
                 self.mistakes.append(f"a false alert for {alert.app} {when}: {alert.reason}")
         watch.checked_alerts = len(alerts)
-        for each in watch.branch.duties.alerts.firing():
+        for each in watch.branch.loops.alerts.firing():
             self.mistakes.append(f"{each.kind} stays open {when}: {each.reason}")
 
     def _check_tasks(self, watch: Branch) -> None:

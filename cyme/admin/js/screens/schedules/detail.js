@@ -293,7 +293,7 @@ class ScheduleScreen {
     this.follow?.close();
     // The run becomes the last success once its event has arrived.
     const changed = () => {
-      if (this.follow?.sighting?.state === "SUCCESS" && this.row?.last_success?.uuid !== uuid) void this.#ask();
+      if (this.follow?.snapshot?.state === "SUCCESS" && this.row?.last_success?.uuid !== uuid) void this.#ask();
     };
     this.follow = new TaskFollow(this.context, { app: this.app, uuid, changed });
     fill(

@@ -29,22 +29,22 @@ export function mount(root, /** @type {Context} */ context) {
   const showPause = pauseOfTask(context, pause);
   /** @type {TaskFollow} */
   let follow = null;
-  const task = () => ({ uuid, state: follow.state, ...follow.sighting });
+  const task = () => ({ uuid, state: follow.state, ...follow.snapshot });
   const act = (run) => async () => {
     if (await run(context, task())) begin();
   };
   const hasStacks = () => {
-    const worker = live.runningWorkers().find((each) => each.node === follow.sighting?.worker);
+    const worker = live.runningWorkers().find((each) => each.node === follow.snapshot?.worker);
     return worker?.abilities.includes("stacks") ?? true;
   };
-  const hasArguments = () => Boolean(follow.sighting?.app && follow.sighting.kwargs && !follow.sighting.url);
+  const hasArguments = () => Boolean(follow.snapshot?.app && follow.snapshot.kwargs && !follow.snapshot.url);
   const correct = async () => {
     /** @type {Schema.CorrectionReply} */
     const sent = await correctTask(context, task());
     if (sent?.uuid === uuid) begin();
     else if (sent) go(href("tasks", sent.app, sent.uuid));
   };
-  const isOpen = (state) => FAILED.has(state) && !follow.sighting?.successor;
+  const isOpen = (state) => FAILED.has(state) && !follow.snapshot?.successor;
   let followsWorkers = false;
   const actions = [
     { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => isOpen(state) && !follow.isPlain },
@@ -63,20 +63,20 @@ export function mount(root, /** @type {Context} */ context) {
   const workflow = link("Workflow", href("tasks", app, uuid, "workflow"), { class: "button" });
   const tools = h("span", { class: "task-links" });
   const refresh = (state) => {
-    const links = Object.entries(follow.sighting?.links ?? {});
+    const links = Object.entries(follow.snapshot?.links ?? {});
     refill(tools, links, () => links.map(([name, url]) => outside(name, url, { class: "button" })));
-    workflow.hidden = !(follow.sighting?.workflow?.total > 1);
-    details.hidden = !follow.sighting;
+    workflow.hidden = !(follow.snapshot?.workflow?.total > 1);
+    details.hidden = !follow.snapshot;
     related.hidden = !follow.relatives.hasChildNodes();
-    attempts.update(follow.sighting);
-    log.update(follow.sighting);
-    showPause(follow.sighting);
+    attempts.update(follow.snapshot);
+    log.update(follow.snapshot);
+    showPause(follow.snapshot);
     // The worker decides on the buttons, and its pool explains a missing CPU time.
-    if (follow.sighting && !follow.sighting.instance && !followsWorkers) {
+    if (follow.snapshot && !follow.snapshot.instance && !followsWorkers) {
       followsWorkers = true;
       followWorkers(context, () => follow.draw());
     }
-    const name = follow.sighting?.name;
+    const name = follow.snapshot?.name;
     if (name) write(root.querySelector("h1"), name);
     for (const { node, fits } of actions) node.hidden = !fits(state);
   };

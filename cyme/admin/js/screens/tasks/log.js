@@ -1,6 +1,6 @@
 /* The lines that a worker logged about one task.
 
-   const log = taskLog(context);   log.node   log.update(sighting)   reads the next lines */
+   const log = taskLog(context);   log.node   log.update(snapshot)   reads the next lines */
 
 import { fill, h } from "../../dom.js";
 import { millis } from "../../format.js";

@@ -11,7 +11,7 @@ from cyme.features.audit.use_cases import Audit
 from cyme.formats.archives import DIGEST_DIGITS
 from cyme.formats.backup_format import FILES, Member, read_backup
 from cyme.hosting.backups.volumes import VolumeReader
-from cyme.hosting.shipping import duty
+from cyme.hosting.shipping import loop
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.hosting.shipping.programs import BuildFailed
@@ -49,7 +49,7 @@ def disk(tmp_path):
 @pytest.fixture
 def house(disk, tmp_path, monkeypatch):
     house, blobs = House(BranchInfo(id="b1", instances_max=9)), Blobs(tmp_path / "archives")
-    monkeypatch.setattr(duty, "time", house.clock)
+    monkeypatch.setattr(loop, "time", house.clock)
     for part in (
         house.service.hosting.builder,
         house.service.hosting.bundles,
@@ -111,7 +111,7 @@ def test_a_bundle_stays_for_an_app_a_process_or_a_recent_plan(house, disk):
         replace(app, spec=replace(app.spec, bundle=NEXT))
     )
     assert build.state is StepState.DONE
-    step(house, duty.AHEAD_KEPT_S - 1)
+    step(house, loop.AHEAD_KEPT_S - 1)
     assert disk.ready == {BUNDLE, NEXT, "running"}
     step(house, 2)
     assert disk.ready == {BUNDLE, "running"}

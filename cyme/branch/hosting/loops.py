@@ -10,17 +10,17 @@ from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.control.returns import MessageReturns
 from cyme.features.reachability import brokers as reachability
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.hosting.backups.duty import RestoreCheck
+from cyme.hosting.backups.loop import RestoreCheck
 from cyme.hosting.supervisor.orphans import OrphanWorkers
 from cyme.models.records import BranchId, Broker
 from cyme.service.service import Service
 
 
-def start_duties(watching: WatchingHalf, restore_check: RestoreCheck) -> None:
+def start_loops(watching: WatchingHalf, restore_check: RestoreCheck) -> None:
     base = watching.base
     service = watching.service
     hosting = service.hosting
-    run = watching.places.duties.run
+    run = watching.places.loops.run
     run(restore_check)
     run(_orphan_workers(base, service, restore_check))
     channels = base.directory / CHANNELS_DIR

@@ -5,13 +5,13 @@ from math import inf
 import gevent
 import pytest
 
-from cyme.features.releases.attached import duty, use_cases
-from cyme.features.releases.attached.duty import (
+from cyme.features.releases.attached import loop, use_cases
+from cyme.features.releases.attached.facts import FIRST_ANSWER_S, AttachedFacts
+from cyme.features.releases.attached.loop import (
     NOTICE_PERIOD_S_MAX,
     WORKERS_RECONNECT_S,
     AttachedReleases,
 )
-from cyme.features.releases.attached.facts import FIRST_ANSWER_S, AttachedFacts
 from cyme.features.releases.attached.outlines import Outlines
 from cyme.features.releases.attached.stranded_queues import StrandedQueues
 from cyme.features.releases.attached.use_cases import VERDICT_POLL_S, Verdicts
@@ -146,7 +146,7 @@ def test_steps_are_skipped_until_a_worker_may_name_a_release(
     telemetry.attached_runs.learn.reset_mock()
     if news == "survey":
         watched.coverage.count_survey()
-    shop.clock.advance(duty.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
+    shop.clock.advance(loop.NOTICE_PERIOD_S_MAX if news == "time" else 1.0)
     heard = WorkerRecord("w@h", "w@h", NOW, NOW, release="v1" if news == "heartbeat" else "")
     telemetry.collecting.ledgers.return_value = {
         "key": double(TaskLedger, present_workers=lambda _now: [heard])
@@ -198,7 +198,7 @@ def test_a_trial_counts_only_the_time_in_which_it_was_watched(
     release = shop.release(label="v1", state=ReleaseState.FIRST, created_at=now - age_s)
     trial = reach(shop, "v1", 1, began_at=now - age_s)
     monkeypatch.setattr(
-        duty, "next_step", rule := recorder(duty.next_step, return_value=replace(trial))
+        loop, "next_step", rule := recorder(loop.next_step, return_value=replace(trial))
     )
     facts.broker_back_s.return_value = back_s
     step()

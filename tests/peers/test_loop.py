@@ -3,17 +3,17 @@ from gevent.event import Event
 
 from cyme.errors import Unavailable
 from cyme.models.branches import BranchInfo
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from cyme.peers.peers import Peers
 from tests.support import FakeMembers
 from tests.waiting import eventually
 
-#: An app that needs no step. The duty drops it in its next pass over the apps.
+#: An app that needs no step. The loop drops it in its next pass over the apps.
 OTHER = "other"
 
 
 class Work:
-    """A duty of branch ``a``. For the app ``shop``, branch ``b`` comes before it."""
+    """A loop of branch ``a``. For the app ``shop``, branch ``b`` comes before it."""
 
     def __init__(self):
         self.rounds = []
@@ -21,7 +21,7 @@ class Work:
         self.is_due = self.is_able = True
         self.is_other_able = False
         self.pause_s = 0.001
-        self.duty = Duty(
+        self.loop = AppLoop(
             name="releases",
             peers=Peers(FakeMembers(BranchInfo(id="a"), BranchInfo(id="b")), "a"),
             standby_s=0.001,
@@ -51,7 +51,7 @@ class Work:
         """Wait for two passes over the apps, so that a round from the first has begun."""
         for _ in range(2):
             before = self.passes
-            self.duty.watch(OTHER)
+            self.loop.watch(OTHER)
             eventually(lambda before=before: self.passes > before)
 
     def wait_for(self, kind):
@@ -61,13 +61,13 @@ class Work:
 @pytest.fixture
 def work():
     work = Work()
-    work.duty.start()
+    work.loop.start()
     yield work
-    work.duty.stop(1.0)
+    work.loop.stop(1.0)
 
 
 def test_a_branch_takes_steps_only_while_it_is_able_and_no_earlier_branch_is(work):
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     work.wait_for("step")
     work.is_other_able = True
     work.wait_for("standby")
@@ -79,25 +79,25 @@ def test_a_branch_takes_steps_only_while_it_is_able_and_no_earlier_branch_is(wor
 
 def test_an_app_that_needs_no_step_is_dropped_until_it_is_watched_again(work):
     work.is_due = False
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     work.wait_for("done")
     work.is_due = True
     work.wait_for_passes()
     assert work.rounds == ["done"]
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     work.wait_for("step")
 
 
 def test_a_pause_ends_early_only_on_request_also_one_that_comes_during_a_step(work):
     def step(app):
         work.rounds.append("step")
-        work.duty.watch(app, at_once=len(work.rounds) == 1)
+        work.loop.watch(app, at_once=len(work.rounds) == 1)
         work.wait_for_passes()
         work.rounds.append("end")
         return 3600.0
 
     work.step = step
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     eventually(lambda: len(work.rounds) >= 4)
     work.wait_for_passes()
     assert work.rounds == ["step", "end", "step", "end"]
@@ -110,17 +110,17 @@ def test_a_step_that_fails_is_logged_and_tried_again(work, error, caplog):
         raise error
 
     work.step = step
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     work.wait_for("step")
     assert "releases of shop" in caplog.text
 
 
-def test_a_request_during_a_step_does_not_keep_the_duty_busy(work):
+def test_a_request_during_a_step_does_not_keep_the_loop_busy(work):
     step_ends = Event()
     work.step = lambda _app: step_ends.wait(30.0) and 3600.0
-    work.duty.watch("shop")
+    work.loop.watch("shop")
     work.wait_for_passes()
-    work.duty.watch("shop", at_once=True)
-    pause_s = work.duty._pause_s()
+    work.loop.watch("shop", at_once=True)
+    pause_s = work.loop._pause_s()
     step_ends.set()
     assert pause_s is None

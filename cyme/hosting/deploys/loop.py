@@ -16,7 +16,7 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, Unavailable
 from cyme.features.releases.groups import enabled, loading
 from cyme.features.releases.inquiries import Inquiries
-from cyme.features.releases.rules.fleet import Fleet
+from cyme.features.releases.rules.fleet import AppInstances
 from cyme.features.releases.rules.rollout import is_loaded, next_step, stranded
 from cyme.features.releases.writer import WRITE_TIMEOUT_S, ReleaseWriter, without_secrets
 from cyme.hosting.deploys.checks import ReleaseChecks
@@ -38,7 +38,7 @@ from cyme.models.records import (
     ReleaseState,
 )
 from cyme.models.releases import OPEN
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
 from cyme.store.scaling import mark_of
@@ -87,7 +87,7 @@ class ReleaseDriver(UseCases):
         self._shipments = shipments
         self._partitions = partitions
         self._overtaken: set[str] = set()  # apps whose last check found a change without a release
-        self.duty = Duty(
+        self.loop = AppLoop(
             name="releases",
             peers=self._peers,
             standby_s=STANDBY_S,
@@ -101,11 +101,11 @@ class ReleaseDriver(UseCases):
 
     def start(self) -> None:
         self._records.listen(self._on_records)
-        self.duty.start()
+        self.loop.start()
         self._on_records([each for each in self._records.records() if isinstance(each, App)], False)
 
     def stop(self, timeout_s: float) -> None:
-        self.duty.stop(timeout_s)
+        self.loop.stop(timeout_s)
         self._release_checks.stop(timeout_s)
         self._inquiries.stop(timeout_s)
 
@@ -114,7 +114,7 @@ class ReleaseDriver(UseCases):
             if isinstance(record, App | Release):
                 app = record.name if isinstance(record, App) else record.app
                 if self._needs_driver(app):
-                    self.duty.watch(app)
+                    self.loop.watch(app)
 
     def _needs_driver(self, name: str) -> bool:
         app = self._records.app(name)
@@ -222,7 +222,7 @@ class ReleaseDriver(UseCases):
         self._step(app, release, fleet)
         return DRIVE_PERIOD_S
 
-    def _step(self, app: App, release: Release, fleet: Fleet) -> None:
+    def _step(self, app: App, release: Release, fleet: AppInstances) -> None:
         fleet = self._with_review(app, release, fleet)
         noted = replace(release, known_findings=self._inquiries.known_findings(release))
         tasks = self._trial_tasks.compared(release, fleet)
@@ -237,7 +237,7 @@ class ReleaseDriver(UseCases):
         if step != release:
             self._write(app, release, step)
 
-    def _with_review(self, app: App, release: Release, fleet: Fleet) -> Fleet:
+    def _with_review(self, app: App, release: Release, fleet: AppInstances) -> AppInstances:
         """Add the warnings about the new code, once all branches have loaded it."""
         if release.state is not ReleaseState.CHECKING:
             return fleet
@@ -247,7 +247,7 @@ class ReleaseDriver(UseCases):
         return replace(fleet, warnings=warnings, doubts=doubts, objection=objection)
 
     def _end_without(
-        self, lost: Sequence[Instance], app: App, release: Release, fleet: Fleet
+        self, lost: Sequence[Instance], app: App, release: Release, fleet: AppInstances
     ) -> Release:
         """Shut stranded workers down, and return the last step of their release."""
         ended = tuple(each.name for each in lost if self._shut_down(app, release, each))
@@ -267,7 +267,7 @@ class ReleaseDriver(UseCases):
                 step = replace(step, reason=masked(step.reason), doubts=doubts)
                 self._release_writer.take_step(app, release, step, deadline)
 
-    def _behind(self, app: App, release: Release, fleet: Fleet) -> tuple[str, ...]:
+    def _behind(self, app: App, release: Release, fleet: AppInstances) -> tuple[str, ...]:
         """Return the instances of absent branches whose earlier workers are still at work."""
         old = replace(app, spec=release.before.spec)
         age_s = self._clock.wall() - release.created_at
@@ -324,7 +324,7 @@ class ReleaseDriver(UseCases):
         )
         self._owners.merge(latest.values())
 
-    def _fleet(self, app: App, release: Release) -> Fleet:
+    def _fleet(self, app: App, release: Release) -> AppInstances:
         instances = self._records.instances_of(app.name)
         owners = loading(app, release, instances)
         present = {each for each in owners if not self._peers.is_absent(each)}
@@ -334,7 +334,7 @@ class ReleaseDriver(UseCases):
         )
         if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
-        return Fleet(
+        return AppInstances(
             driver=self._records.branch_id,
             instances=enabled(app, instances),
             reports=dict(reports),

@@ -25,7 +25,7 @@ logger = logging.getLogger(__name__)
 APPS_AT_A_TIME: Final = 32
 
 
-class Duty:
+class AppLoop:
     """Takes the steps of each app on the branch that is in charge of it.
 
     Attributes:

@@ -13,7 +13,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from cyme.application.interfaces import ReadStacks, WorkerLogs
-from cyme.branch.circles import Circle
+from cyme.branch.late_binding import LateBound
 from cyme.branch.single_branch import SingleBranch
 from cyme.controller.interfaces import Supervision
 from cyme.features.diagnosis.rules.findings import Finding
@@ -28,7 +28,7 @@ from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.vitals import InstanceVitals
 
 
-class MembersCircle(Circle[Membership]):
+class LateMembers(LateBound[Membership]):
     """The ``Membership`` of all parts: a single branch, until the cluster starts."""
 
     def __init__(self, single: SingleBranch) -> None:
@@ -37,7 +37,7 @@ class MembersCircle(Circle[Membership]):
 
     @property
     def _now(self) -> Membership | SingleBranch:
-        return self._part if self.is_closed else self._single
+        return self._part if self.is_bound else self._single
 
     def ids(self) -> Sequence[BranchId]:
         return self._now.ids()
@@ -109,14 +109,14 @@ class OwnWorkers(Struct, frozen=True):
     read_stacks: ReadStacks
 
 
-class OwnWorkersCircle(Circle[OwnWorkers]):
+class LateOwnWorkers(LateBound[OwnWorkers]):
     """The ``Supervision``, the ``WorkerLogs`` and the ``ReadStacks`` of the use cases."""
 
     def vitals(self) -> Sequence[InstanceVitals]:
-        return self._part.supervisor.vitals() if self.is_closed else ()
+        return self._part.supervisor.vitals() if self.is_bound else ()
 
     def earlier_workers(self) -> Sequence[EarlierWorker]:
-        return self._part.supervisor.earlier_workers() if self.is_closed else ()
+        return self._part.supervisor.earlier_workers() if self.is_bound else ()
 
     def status(self, instance: str) -> InstanceStatus:
         return self._part.supervisor.status(instance)
@@ -139,10 +139,10 @@ class OwnWorkersCircle(Circle[OwnWorkers]):
         return self._part.supervisor.limit_stop(instance, within_s)
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
-        return self._part.supervisor.uptimes(instances) if self.is_closed else {}
+        return self._part.supervisor.uptimes(instances) if self.is_bound else {}
 
     def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:
-        return self._part.supervisor.task_holders(instances) if self.is_closed else {}
+        return self._part.supervisor.task_holders(instances) if self.is_bound else {}
 
     def end_earlier_worker(self, instance: str, pid: int) -> None:
         self._part.supervisor.end_earlier_worker(instance, pid)
@@ -165,10 +165,10 @@ class OwnWorkersCircle(Circle[OwnWorkers]):
         return self._part.logs.read(instance, position, whole=whole)
 
     def of_task(self, instance: str, uuid: str) -> Sequence[str]:
-        return self._part.logs.of_task(instance, uuid) if self.is_closed else ()
+        return self._part.logs.of_task(instance, uuid) if self.is_bound else ()
 
     def secrets(self, instance: str) -> Sequence[str]:
-        return self._part.logs.secrets(instance) if self.is_closed else ()
+        return self._part.logs.secrets(instance) if self.is_bound else ()
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         return self._part.logs.has_more(instance, position)
@@ -183,7 +183,7 @@ class OwnWorkersCircle(Circle[OwnWorkers]):
 
 
 class HostingReports(Protocol):
-    """What the hosting half adds to the duties and the metrics of the watching half."""
+    """What the hosting half adds to the loops and the metrics of the watching half."""
 
     def findings(self) -> Iterable[Finding]: ...
 
@@ -192,14 +192,14 @@ class HostingReports(Protocol):
     def with_measures(self, measures: BranchMeasures) -> BranchMeasures: ...
 
 
-class ReportsCircle(Circle[HostingReports]):
-    """The ``HostingReports`` of the duties and the metrics."""
+class LateReports(LateBound[HostingReports]):
+    """The ``HostingReports`` of the loops and the metrics."""
 
     def findings(self) -> Iterable[Finding]:
-        return self._part.findings() if self.is_closed else ()
+        return self._part.findings() if self.is_bound else ()
 
     def allows_schedules(self, app: str) -> bool:
-        return not self.is_closed or self._part.allows_schedules(app)
+        return not self.is_bound or self._part.allows_schedules(app)
 
     def with_measures(self, measures: BranchMeasures) -> BranchMeasures:
-        return self._part.with_measures(measures) if self.is_closed else measures
+        return self._part.with_measures(measures) if self.is_bound else measures

@@ -31,7 +31,7 @@ from cyme.features.scaling.use_cases import Scalings
 from cyme.greenlets.cooperation import give_way
 from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.scaling import GROUP_SCALING, MARK, PAUSE, SCALING, WORKERS_MAX, Bounds
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
 from cyme.store.groups import group_record
@@ -125,7 +125,7 @@ class Scaler(UseCases):
         self._load_probe_of = load_probe_of
         self._new_facts = new_facts
         self._apps: dict[str, _AppState] = {}
-        self.duty = Duty(
+        self.loop = AppLoop(
             name="scaling",
             peers=self._peers,
             standby_s=IDLE_PERIOD_S,
@@ -140,20 +140,20 @@ class Scaler(UseCases):
 
     def start(self) -> None:
         self._records.listen(self._on_records)
-        self.duty.start()
+        self.loop.start()
         self._on_records(self._records.records(), False)
 
     def stop(self, timeout_s: float) -> None:
-        self.duty.stop(timeout_s)
+        self.loop.stop(timeout_s)
         for state in self._apps.values():
             state.rest()
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         for record in records:
             if isinstance(record, Policy) and record.kind in _KINDS:
-                self.duty.watch(record.app, at_once=record.kind != MARK)
+                self.loop.watch(record.app, at_once=record.kind != MARK)
             elif isinstance(record, App) and self._has_work(record.name):
-                self.duty.watch(record.name)  # its policies may have arrived before it
+                self.loop.watch(record.name)  # its policies may have arrived before it
 
     def _state(self, app: str) -> _AppState:
         if app not in self._apps:
@@ -213,7 +213,7 @@ class Scaler(UseCases):
         deadline = self._deadlines.after(timeout_s)
         records = self._records
         self._find.app(app)
-        branch = self.duty.in_charge(app)
+        branch = self.loop.in_charge(app)
         if group is not None:
             call = self.note_group_question_here
             self._peers.ask(branch, call, app=app, group=group, timeout_s=timeout_s)
@@ -250,7 +250,7 @@ class Scaler(UseCases):
         state = self._state(app)
         if self._scaling.find(app) is None:
             self._note_question(state, wait_under_s, queue)
-        self.duty.watch(app)
+        self.loop.watch(app)
         if not state.has_answered(self._question(app, state)):
             if not state.looking.acquire(timeout=timeout_s):
                 raise DeadlineExceeded(f"The load of {app!r} was not measured in time. Try again.")

@@ -1,4 +1,4 @@
-"""The happenings of a worker's life, and the object that announces them."""
+"""The events of a worker's life, and the object that announces them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from enum import Enum, auto
 logger = logging.getLogger(__name__)
 
 
-class Happening(Enum):
+class LifecycleEvent(Enum):
     """Each comment begins with the argument that a subscriber gets."""
 
     #: The worker. Its pool has started, and its consumer has not.
@@ -39,12 +39,17 @@ class Happening(Enum):
 
 #: An error of a subscriber reaches Celery, which reconnects if it is one of the broker.
 _BEGINNINGS = frozenset(
-    {Happening.STARTED, Happening.FORKED, Happening.CONNECTED, Happening.CONSUMING}
+    {
+        LifecycleEvent.STARTED,
+        LifecycleEvent.FORKED,
+        LifecycleEvent.CONNECTED,
+        LifecycleEvent.CONSUMING,
+    }
 )
 
 
 class Life:
-    """The state of one worker, and the subscribers of its happenings.
+    """The state of one worker, and the subscribers of its events.
 
     Attributes:
         server: Names the server of the consumer's latest connection, as far as its URL does.
@@ -52,8 +57,8 @@ class Life:
 
     def __init__(self) -> None:
         self._pid = os.getpid()
-        self.subscribers: dict[Happening, list[Callable[..., object]]] = {
-            each: [] for each in Happening
+        self.subscribers: dict[LifecycleEvent, list[Callable[..., object]]] = {
+            each: [] for each in LifecycleEvent
         }
         self.server = ""
         self.is_consuming = False
@@ -66,11 +71,11 @@ class Life:
         """Whether the caller is in a process of the pool, or in one that a task has forked."""
         return os.getpid() != self._pid
 
-    def announce(self, happening: Happening, *arguments: object) -> None:
+    def announce(self, event: LifecycleEvent, *arguments: object) -> None:
         """Call the subscribers. At an end, the last comes first, and none stops the others."""
-        self._note(happening)
-        subscribers = self.subscribers[happening]
-        if happening in _BEGINNINGS:
+        self._note(event)
+        subscribers = self.subscribers[event]
+        if event in _BEGINNINGS:
             for subscriber in subscribers:
                 subscriber(*arguments)
             return
@@ -78,18 +83,18 @@ class Life:
             try:
                 subscriber(*arguments)
             except Exception:  # a cleanup that must go on
-                logger.exception("Cyme: a part of the worker has failed at %s", happening.name)
+                logger.exception("Cyme: a part of the worker has failed at %s", event.name)
 
     def stop_consuming(self) -> None:
         if self.is_consuming:
-            self.announce(Happening.CONSUMER_STOPPED)
+            self.announce(LifecycleEvent.CONSUMER_STOPPED)
 
-    def _note(self, happening: Happening) -> None:
-        if happening is Happening.CONSUMING:
+    def _note(self, event: LifecycleEvent) -> None:
+        if event is LifecycleEvent.CONSUMING:
             self.is_consuming = True
-        elif happening is Happening.CONSUMER_STOPPED:
+        elif event is LifecycleEvent.CONSUMER_STOPPED:
             self.is_consuming = False
-        elif happening is Happening.ASKED_TO_STOP:
+        elif event is LifecycleEvent.ASKED_TO_STOP:
             self.is_asked_to_stop = True
-        elif happening is Happening.STOPPING:
+        elif event is LifecycleEvent.STOPPING:
             self.is_stopping = True

@@ -7,11 +7,11 @@ import pytest
 from gevent.event import Event
 
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Unavailable
-from cyme.features.scaling import duty
-from cyme.features.scaling.duty import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S
+from cyme.features.scaling import loop
+from cyme.features.scaling.loop import ASKED_S, BUSY_PERIOD_S, IDLE_PERIOD_S
 from cyme.models.records import ReleaseState
 from cyme.models.scaling import WorkerLoad
-from cyme.peers.duty import Duty
+from cyme.peers.loop import AppLoop
 from tests.doubles import double, spy, stub
 from tests.features.scaling.test_facts import remember, unmanaged
 from tests.features.shop import NOW, RABBIT
@@ -29,7 +29,7 @@ def status(scaler, **question):
 
 
 def test_a_policy_wakes_the_scaler_at_once_and_a_mark_or_its_app_in_time(shop, scaler):
-    scaler.duty = double(Duty)
+    scaler.loop = double(AppLoop)
     scaler.start()
     shop.admin.apps.put("blog", {})
     shop.operator.scaling.put("shop", {"max": 3})
@@ -37,26 +37,26 @@ def test_a_policy_wakes_the_scaler_at_once_and_a_mark_or_its_app_in_time(shop, s
     shop.mark("w1", concurrency=2)
     shop.operator.queues.pause("shop", "mail")
     at_once, in_time = call("shop", at_once=True), call("shop", at_once=False)
-    assert scaler.duty.watch.call_args_list == [at_once, at_once, in_time, call("shop")]
+    assert scaler.loop.watch.call_args_list == [at_once, at_once, in_time, call("shop")]
 
 
 def test_an_app_without_a_policy_is_measured_for_a_while_after_a_question(shop, scaler):
-    assert not scaler.duty.is_due("shop")
+    assert not scaler.loop.is_due("shop")
     status(scaler)
     for passed_s, is_due in ((1, True), (ASKED_S - 1, True), (1, False)):
         shop.clock.advance(passed_s)
-        assert scaler.duty.is_due("shop") is is_due
+        assert scaler.loop.is_due("shop") is is_due
     assert list(scaler.findings()) == []
     shop.operator.scaling.put("shop", {"max": 3})
-    assert scaler.duty.is_due("shop")
+    assert scaler.loop.is_due("shop")
 
 
 def test_a_busy_app_is_looked_at_more_often(shop, scaler):
     shop.operator.scaling.put("shop", {"max": 1})
-    assert scaler.duty.step("shop") == IDLE_PERIOD_S
+    assert scaler.loop.step("shop") == IDLE_PERIOD_S
     shop.load.queues["orders"] = 5
     shop.clock.advance(2)
-    assert scaler.duty.step("shop") == BUSY_PERIOD_S
+    assert scaler.loop.step("shop") == BUSY_PERIOD_S
 
 
 @pytest.mark.parametrize("end", ["on_standby", "on_done", "stop"])
@@ -65,7 +65,7 @@ def test_a_branch_that_stops_deciding_closes_its_connection(shop, scaler, end):
     if end == "stop":
         scaler.stop(1.0)
     else:
-        getattr(scaler.duty, end)("shop")
+        getattr(scaler.loop, end)("shop")
     assert (shop.load.close.call_count, list(scaler.statuses_here())) == (1, [])
 
 
@@ -107,7 +107,7 @@ def test_queues_that_were_asked_about_stay_measured_and_raise_no_alert(shop, sca
 def test_a_question_does_not_wait_for_a_slow_look_beyond_its_timeout(shop, scaler):
     shop.operator.scaling.put("shop", {"max": 3})
     shop.load.depths = lambda *_, **__: Event().wait()
-    looking = gevent.spawn(scaler.duty.step, "shop")
+    looking = gevent.spawn(scaler.loop.step, "shop")
     gevent.sleep(0)
     with pytest.raises(DeadlineExceeded):
         scaler.scaling_figures_here("shop", (), None, None, timeout_s=0.001)
@@ -201,8 +201,8 @@ def test_the_worker_of_another_program_is_not_retired(shop, scaler):
 
 
 def test_many_workers_are_asked_less_often_for_advice(shop, scaler, monkeypatch):
-    monkeypatch.setattr(duty, "ADVISED_WORKERS", 0.5)
+    monkeypatch.setattr(loop, "ADVISED_WORKERS", 0.5)
     scaler.status("shop", timeout_s=1.0)
-    assert scaler.duty.step("shop") == 2 * IDLE_PERIOD_S
+    assert scaler.loop.step("shop") == 2 * IDLE_PERIOD_S
     shop.operator.scaling.put("shop", {"max": 1})
-    assert scaler.duty.step("shop") == IDLE_PERIOD_S
+    assert scaler.loop.step("shop") == IDLE_PERIOD_S

@@ -5,7 +5,7 @@ from unittest.mock import create_autospec
 import pytest
 
 from cyme.errors import BrokerUnavailable, Conflict, Forbidden, NotFound
-from cyme.features.watching.duty import ENABLE_EVENTS_PERIOD_S, LISTEN_S
+from cyme.features.watching.loop import ENABLE_EVENTS_PERIOD_S, LISTEN_S
 from cyme.models.access import Caller, Role
 from cyme.models.groups import GROUP_KEPT_S
 from cyme.models.records import Broker
@@ -171,7 +171,7 @@ def test_the_app_follows_the_options_of_the_branch(fleet, watching):
 
 
 @pytest.mark.parametrize("case", ["fenced", "no watch", "not leading", "deaf", "attached"])
-def test_no_command_is_sent_without_the_duty_or_the_need(
+def test_no_command_is_sent_without_the_loop_or_the_need(
     fleet, watching, tell_all, monkeypatch, case
 ):
     join(fleet, NODE, "orders")

@@ -17,7 +17,7 @@ from cyme.brokers.relay import EVENTS_PERIOD_S
 from cyme.features.settling.facts import CALL_TIMEOUT_S, SettlingFacts
 from cyme.features.settling.rules import doubts
 from cyme.features.settling.rules.inputs import Evidence, QuietTask, Signs
-from cyme.features.settling.rules.verdicts import Verdict, verdict_on
+from cyme.features.settling.rules.verdicts import Settlement, verdict_on
 from cyme.features.settling.stored_tasks import stored_tasks
 from cyme.features.tasks.use_cases import TaskReports
 from cyme.greenlets.cooperation import cooperatively
@@ -27,13 +27,13 @@ from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.task_events import STARTED, TaskEventKind
 from cyme.models.tasks import TaskState
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.attempts.states import WhyUnknown
 from cyme.monitoring.attempts.timeline import ROUNDING_S
 from cyme.monitoring.collected import Collected
 from cyme.monitoring.missing_periods import Reason
 from cyme.monitoring.seen_task import SeenTask
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.runtime.timers import timer_s
@@ -68,7 +68,7 @@ class _Check(Struct, kw_only=True):
     next_at: float = -inf
     has_lost_its_worker: bool = False
     is_released: bool = False
-    verdict: Verdict | None = None
+    verdict: Settlement | None = None
     verdict_at: float = inf
 
 
@@ -115,7 +115,7 @@ class Settling(PeriodicTask):
         spans, _ = self._telemetry.queries.spans(timeout_s=CALL_TIMEOUT_S)
         is_loading = any(each.reason == Reason.NOT_LOADED for each in spans)
 
-        def is_wanted(row: TaskSighting) -> bool:
+        def is_wanted(row: TaskSnapshot) -> bool:
             is_recent = collected.ledger.recents.find(row.uuid) is not None
             return not is_recent and self._facts.is_of(collected.key, row)
 
@@ -212,7 +212,7 @@ class Settling(PeriodicTask):
             if task.heard == heard:
                 self._enter(collected, task, verdict, is_known=task.uuid in elsewhere)
 
-    def _note(self, check: _Check, held: QuietTask, evidence: Evidence) -> Verdict | None:
+    def _note(self, check: _Check, held: QuietTask, evidence: Evidence) -> Settlement | None:
         """Judge a task, and remember since when the verdict has been the same."""
         now = self._clock.monotonic()
         verdict = verdict_on(held, evidence)
@@ -231,7 +231,7 @@ class Settling(PeriodicTask):
         return any(is_before(it.version, (0, 8)) for it in self._peers.infos() if not it.is_absent)
 
     def _enter(
-        self, collected: Collected, task: SeenTask, verdict: Verdict, *, is_known: bool
+        self, collected: Collected, task: SeenTask, verdict: Settlement, *, is_known: bool
     ) -> None:
         is_stored = collected.ledger.stored.pop(task.uuid, None) is not None
         if is_stored and collected.ledger.recents.find(task.uuid):

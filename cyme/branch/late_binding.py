@@ -1,12 +1,12 @@
-"""The circles among the parts of a branch: parts that need each other, so none can be built first.
+"""Late binding for the parts of a branch that need each other, so that none can be built first.
 
-The wiring builds every other part after all that it uses. These four circles are real:
+The wiring builds every other part after all that it uses. Four dependencies are circular:
 
 * **Serializers.** The adapters of brokers serialize their messages with the application's own
   serializer. The use case that does this finds and asks the application through those adapters.
-  ``SerializersCircle`` stands between them.
+  ``LateSerializers`` stands between them.
 * **Alerts.** The vitals show the open alerts, and the diagnosis the findings behind them. The
-  monitor of alerts also reads that diagnosis. ``AlertsCircle`` stands between them.
+  monitor of alerts also reads that diagnosis. ``LateAlerts`` stands between them.
 * **Queues.** The task history stores the figures of queues, and the monitor that polls them needs
   the events of tasks. ``QueuePollers`` stands between them: the monitor fills it, and the history
   reads it.
@@ -15,8 +15,8 @@ The wiring builds every other part after all that it uses. These four circles ar
   without a supervisor until ``Driver.attach`` gives it one. ``Driver.serve`` does the same for the
   calls of other branches.
 
-A circle of this module is passed to the part that is built first. The wiring closes it with the
-other part, before the branch answers any request. ``hosting_circles`` has those between the two
+The part that is built first gets a ``LateBound``. The wiring binds that to the
+other part, before the branch answers any request. ``hosting_binding`` has those between the two
 halves.
 """
 
@@ -48,27 +48,27 @@ class OpenAlerts(Protocol):
     def lasting_findings(self) -> list[Finding]: ...
 
 
-class Circle(Generic[T]):
+class LateBound(Generic[T]):
     """Stands for a part that is built after its users."""
 
     def __init__(self) -> None:
-        self._closed_with: T | None = None
+        self._bound: T | None = None
 
-    def close(self, part: T) -> None:
-        assert self._closed_with is None, f"{type(self).__name__} is closed twice"
-        self._closed_with = part
+    def bind(self, part: T) -> None:
+        assert self._bound is None, f"{type(self).__name__} is bound twice"
+        self._bound = part
 
     @property
-    def is_closed(self) -> bool:
-        return self._closed_with is not None
+    def is_bound(self) -> bool:
+        return self._bound is not None
 
     @property
     def _part(self) -> T:
-        assert self._closed_with is not None, f"{type(self).__name__} is used before it is closed"
-        return self._closed_with
+        assert self._bound is not None, f"{type(self).__name__} is used before it is bound"
+        return self._bound
 
 
-class SerializersCircle(Circle[Serializers]):
+class LateSerializers(LateBound[Serializers]):
     """The ``Serializers`` of the adapters of brokers."""
 
     def serialize(self, body: object, broker: Broker) -> Serialized:
@@ -78,7 +78,7 @@ class SerializersCircle(Circle[Serializers]):
         return self._part.decoder_of(broker)
 
 
-class AlertsCircle(Circle[OpenAlerts]):
+class LateAlerts(LateBound[OpenAlerts]):
     """The ``OpenAlerts`` of the use cases."""
 
     def firing(self) -> tuple[Alert, ...]:

@@ -36,10 +36,10 @@ from cyme.models.releases import OPEN, PLATFORM, RolloutOptions, Verdict, labell
 from cyme.models.releases.groups import GroupRelease, on_trial_in
 from cyme.models.running_workers import RunningWorker
 from cyme.monitoring.accounts.record import Account
+from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.monitoring.performance.attached_runs import Announced
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.tasks import TaskMonitor
-from cyme.monitoring.vitals import TaskSighting
 from cyme.runtime.timers import timer_s
 from cyme.store.group_releases import stored_histories
 from cyme.store.groups import stored_groups
@@ -249,7 +249,7 @@ class AttachedReleases(UseCases):
         trial: GroupRelease,
         workers: Sequence[RunningWorker],
         accounts: Sequence[Account] | None,
-        running: Sequence[TaskSighting] | None,
+        running: Sequence[TaskSnapshot] | None,
     ) -> None:
         record = labelled(self._labelled(app), trial.label)
         have_joined_groups = not trial.group and not workers_of(trial, workers)

@@ -1,6 +1,6 @@
 """Builds and starts the work that the watching half does without a request.
 
-The duties start in the order of ``start_duties``, and stop in the reverse order. Those that
+The loops start in the order of ``start_loops``, and stop in the reverse order. Those that
 record tasks stop after the workers, whose last tasks they would otherwise miss.
 """
 
@@ -15,24 +15,24 @@ from msgspec import Struct
 from cyme.branch.alerting import disk_shortage, ping_of, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
-from cyme.branch.hosting_circles import AlertingSupervision, HostingReports
+from cyme.branch.hosting_binding import AlertingSupervision, HostingReports
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.brokers.keys import broker_key
-from cyme.features.alerts.duty import AlertMonitor
 from cyme.features.alerts.facts import AlertSources
+from cyme.features.alerts.loop import AlertMonitor
 from cyme.features.alerts.stored import StoredAlerts
-from cyme.features.diagnosis.duty import DiagnosisMonitor
+from cyme.features.diagnosis.loop import DiagnosisMonitor
 from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.features.diagnosis.rules.observations import observed
-from cyme.features.mirroring.duty import MIRROR_PERIOD_S
+from cyme.features.mirroring.loop import MIRROR_PERIOD_S
 from cyme.features.reachability import brokers as reachability
 from cyme.features.schedules.beat import FOLLOW_S
-from cyme.features.schedules.duty import Scheduler
+from cyme.features.schedules.loop import Scheduler
 from cyme.features.schedules.run_monitor import RunMonitor
 from cyme.features.schedules.unsent import UnsentRuns
-from cyme.features.tasks.duty import asking_for_depth
-from cyme.features.watching import duty as watching
+from cyme.features.tasks.loop import asking_for_depth
+from cyme.features.watching import loop as watching
 from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.records import App
 from cyme.monitoring.broker_budgets import BrokerBudgets
@@ -54,8 +54,8 @@ UNMANAGED_S = timer_s(5.0)
 ALERTS_STOP_TIMEOUT_S = 2.0
 
 
-class Duties(Struct, frozen=True, kw_only=True):
-    """The duties that are built on top of the use cases."""
+class Loops(Struct, frozen=True, kw_only=True):
+    """The loops that are built on top of the use cases."""
 
     diagnoses: DiagnosisMonitor
     runs: RunMonitor
@@ -66,7 +66,7 @@ class Duties(Struct, frozen=True, kw_only=True):
 # --- building ------------------------------------------------------------------------------------
 
 
-def make_duties(
+def make_loops(
     base: Base,
     service: Service,
     *,
@@ -74,8 +74,8 @@ def make_duties(
     supervisor: AlertingSupervision,
     unsent_runs: UnsentRuns,
     hosting: HostingReports,
-) -> Duties:
-    """Build the duties. The alerts come last, because they report on all others."""
+) -> Loops:
+    """Build the loops. The alerts come last, because they report on all others."""
     parts = service.parts
     queues = service.queue_monitor
     diagnoses = DiagnosisMonitor(
@@ -144,7 +144,7 @@ def make_duties(
         stored=StoredAlerts(watched.own, lambda: watched.broker, parts.open_rules, base.clock),
         watched_app=base.settings.watched_app,
     )
-    return Duties(
+    return Loops(
         diagnoses=diagnoses,
         runs=runs,
         scheduler=scheduler,
@@ -182,11 +182,11 @@ def _findings(
 # --- starting ------------------------------------------------------------------------------------
 
 
-def start_duties(
+def start_loops(
     base: Base,
     service: Service,
     namespaces: Namespaces,
-    duties: Duties,
+    loops: Loops,
     after_workers: ShutdownStack,
 ) -> None:
     run = base.lifetimes.run
@@ -203,17 +203,17 @@ def start_duties(
     run(PeriodicTask(service.contacts.check, period_s=period_s, what="checking lost brokers"))
     run(service.mirroring)
     if base.settings.watch:
-        share = partial(service.schedule_pauses.step, duties.scheduler.has_replica)
+        share = partial(service.schedule_pauses.step, loops.scheduler.has_replica)
         run(PeriodicTask(share, period_s=MIRROR_PERIOD_S, is_due=True, what="sharing pauses"))
     run(service.scaler)
     run(service.queue_monitor)
     _start_budgets(base, service)
     run(service.line_upkeep)
-    run(duties.diagnoses)
-    run(duties.runs)
-    run(duties.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+    run(loops.diagnoses)
+    run(loops.runs)
+    run(loops.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
     if base.settings.ping_url is not None:
-        run(ping_of(base.settings.ping_url, duties.alerts.obstacle))
+        run(ping_of(base.settings.ping_url, loops.alerts.obstacle))
 
 
 def _start_tracing(base: Base, service: Service, after_workers: ShutdownStack) -> None:
@@ -221,7 +221,7 @@ def _start_tracing(base: Base, service: Service, after_workers: ShutdownStack) -
     telemetry = service.telemetry
     if url is None:
         return
-    traces = TraceExporter(collector_outbox(url), telemetry.sighting)
+    traces = TraceExporter(collector_outbox(url), telemetry.snapshot)
     telemetry.follow(traces.note)
     after_workers.run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
 
