@@ -10,7 +10,7 @@ from setuptools.command.sdist import sdist
 ROOT = Path(__file__).resolve().parent
 sys.path.insert(0, str(ROOT))
 
-from cyme.runtime.build import COMMIT_FILE, commit  # noqa: E402 - it is not installed yet
+from cyme.base.runtime.build import COMMIT_FILE, commit  # noqa: E402 - it is not installed yet
 
 
 def write_commit(directory):

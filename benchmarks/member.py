@@ -20,7 +20,6 @@ import zlib
 from gevent.fileobject import FileObject
 
 from cyme.branch.system_clock import SystemClock
-from cyme.events.log import Journal
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.driver import Driver
 from cyme.hosting.cluster.protocol.node import NodeSettings
@@ -28,6 +27,7 @@ from cyme.hosting.cluster.sockets.links import ZmqLinks
 from cyme.models.member import Profile
 from cyme.models.records import AppName, BranchId, Instance, InstanceName, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from tests.support import MemoryStore
 

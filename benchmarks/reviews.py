@@ -12,8 +12,8 @@ import click
 import gevent
 
 from benchmarks.day.command import numbers
-from cyme.features.review.rules.items import Check, Item
 from cyme.models.task_events import TaskEventKind
+from cyme.watching.review.rules.items import Check, Item
 from tests.support.days import UNTROUBLED, Day, generate
 from tests.support.playing.branch import running
 from tests.support.playing.player import Player

@@ -1,8 +1,8 @@
 """Every error that Cyme raises, in one tree, with one class for each cause.
 
 The message of an error explains to a person what to do. Its fields show a program what happened.
-``cyme.http.problems`` converts these classes into HTTP answers, ``cyme.client.errors`` converts the
-answers back into them, and ``cyme.branch.command_line`` converts them into exit codes.
+``cyme.api.http.problems`` converts these classes into HTTP answers, ``cyme.client.errors`` converts
+the answers back into them, and ``cyme.branch.command_line`` converts them into exit codes.
 
 No message contains a secret: a URL is masked before it enters an error.
 """

@@ -4,7 +4,7 @@ import sys
 import uuid
 from pathlib import Path
 
-from cyme.application.specs import explicit_spec
+from cyme.controller.application.specs import explicit_spec
 from cyme.models.workers import Launch
 
 APP_DIRECTORY = Path(__file__).parent / "apps"

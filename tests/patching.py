@@ -44,6 +44,6 @@ def patch(config):
     real_lock = threading._allocate_lock
     config.add_cleanup(lambda: setattr(threading, "_allocate_lock", real_lock))
     monkey.patch_all()
-    from cyme.greenlets.closing import close_directories_at_once  # noqa: PLC0415 - after patching
+    from cyme.base.greenlets.closing import close_directories_at_once  # noqa: PLC0415 - after patching
 
     close_directories_at_once()

@@ -27,7 +27,7 @@ def test_no_folder_has_too_many_files():
 
 def test_the_modules_of_use_cases_and_of_the_command_import_each_other_in_no_circle():
     graph = grimp.build_graph("cyme", cache_dir=None)
-    packages = ("cyme.cli", "cyme.controller", "cyme.features", "cyme.hosting", "cyme.peers")
+    packages = ("cyme.cli", "cyme.controller", "cyme.watching", "cyme.hosting", "cyme.peers")
     modules = [each for package in packages for each in graph.find_descendants(package)]
     imports = {each: graph.find_modules_directly_imported_by(each) for each in modules}
     assert set(modules) <= set(TopologicalSorter(imports).static_order())
@@ -53,7 +53,7 @@ def test_only_peers_sends_calls_and_ranks_branches():
     assert modules_with(r"members\.forward\(") == {"peers/peers.py"}
     assert modules_with(r"peers\.ranking import .*ranking") == {
         "peers/peers.py",
-        "monitoring/leader.py",  # it prefers the branches that have workers on a broker
+        "controller/leaders/leader.py",  # it prefers the branches that have workers on a broker
     }
 
 
@@ -64,7 +64,7 @@ def test_only_the_wiring_names_the_objects_that_answer_other_branches():
 def test_the_values_of_a_branch_are_structs():
     graph = grimp.build_graph("cyme", cache_dir=None)
     of_client = graph.find_upstream_modules("cyme.client", as_package=True)
-    others = ("cli/", "client/", "importing/", "inside/", "settings/", "tasks/")
+    others = ("cli/", "client/", "inside/", "branch/settings/", "tasks/")
     found = set()
     for path in modules_with(r"(?m)^@(dataclasses\.)?dataclass"):
         module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
@@ -74,7 +74,7 @@ def test_the_values_of_a_branch_are_structs():
     assert found == {
         "api/streaming/broadcaster.py",
         "branch/registry.py",
-        "features/schedules/run_sender.py",
+        "watching/schedules/run_sender.py",
         "hosting/cluster/protocol/actions.py",
         "models/application.py",
     }
@@ -132,7 +132,7 @@ def assignments():
 
 
 def assigned_objects(*packages):
-    modules = (each for each in assignments() if each.split("/")[0] in packages)
+    modules = (each for each in assignments() if each.startswith(packages))
     return {owner for module in modules for owner, _ in assignments()[module]}
 
 
@@ -156,13 +156,11 @@ def test_the_wiring_assigns_no_attribute_of_a_part():
         "hub",
         "record",
     }
-    assert assigned_objects("branch", "service") <= {"self", *of_libraries}
+    assert assigned_objects("branch", "api/service") <= {"self", *of_libraries}
 
 
 def test_no_part_assigns_an_attribute_of_a_part_that_it_uses():
-    packages = ("api", "application", "controller", "events", "features")
-    packages += ("hosting", "monitoring", "peers", "store")
-    objects = assigned_objects(*packages)
+    objects = assigned_objects("api", "controller", "hosting", "peers", "store", "watching")
     kept = {each for each in objects if re.fullmatch(r"self\.[\w.]+", each)}
     # These are plain records of state, which their owners change.
     of_counted_worker = {"self.arrivals", "self.balance", "self.losses"}

@@ -13,11 +13,11 @@ from benchmarks.run import BenchmarkFailed
 from benchmarks.verdicts.plans import Change, defect_of, is_harmless
 from benchmarks.verdicts.results import ARRIVAL_S, Deploy, is_finding_due, names
 from cyme.client.events import Event
-from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.alerts import AlertKind
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause
 from tests.support.days.chance import stream
 from tests.support.playing.defects import Defect, Planted, Run
 from tests.support.playing.replay import Deployed

@@ -12,11 +12,11 @@ import msgspec
 import psutil
 import redis
 
+from cyme.base.text.arguments import ArgumentMask
 from cyme.brokers.events.conversion import Senders
 from cyme.brokers.events.decoding import ENVELOPE, Decoder
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.monitoring.values.event_gate import EventGate
-from cyme.text.arguments import ArgumentMask
+from cyme.watching.values.event_gate import EventGate
 from tests.support.days import Setup
 from tests.support.playing.replay import Entry, Heard, Polled, Started
 from tests.support.playing.scene import workdir_of

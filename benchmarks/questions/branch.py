@@ -12,11 +12,11 @@ from kombu import Connection, Consumer, Message, Queue
 
 from benchmarks.run import APP, BenchmarkFailed, Run
 from cyme.branch.directory import TASKS_FILE
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.history.search import search
-from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.listing.filters import TaskFilter
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.history.search import search
+from cyme.watching.history.writer import DAY_S, HistoryWriter
+from cyme.watching.listing.filters import TaskFilter
 
 TRACEBACK = "\n".join(f'  File "/srv/shop/tasks.py", line {line}, in run' for line in range(12))
 

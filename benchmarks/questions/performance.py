@@ -10,8 +10,8 @@ from uuid import uuid4
 
 from benchmarks.run import APP, Run
 from cyme.branch.directory import TASKS_FILE
-from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.performance import runs
+from cyme.watching.history.writer import DAY_S, HistoryWriter
+from cyme.watching.performance import runs
 
 NAMES = 1_000
 SPANS = {"an hour": 1, "a day": 24, "a week": 168}

@@ -23,7 +23,7 @@ from benchmarks.traffic import at_random, evenly, sending
 from cyme.branch.registry import running
 from cyme.client import App, Client, Instance
 from cyme.hosting.supervisor.rules.running import WORKS
-from cyme.monitoring.history.history import WRITE_PERIOD_S
+from cyme.watching.history.history import WRITE_PERIOD_S
 from tests.support.days import Traffic
 
 

@@ -10,23 +10,23 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
-from cyme.features.diagnosis.rules.findings import Diagnosis
-from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.watching.diagnosis.rules.findings import Diagnosis
+from cyme.watching.diagnosis.use_cases import Diagnoses
 
 _COARSE: dict[str, object] = {
     "cyme.hosting.deploys.loop.DRIVE_PERIOD_S": 1.0,
-    "cyme.features.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
-    "cyme.features.diagnosis.loop.DIAGNOSIS_PERIOD_S": 900.0,
-    "cyme.features.alerts.loop.ALERT_CHECK_PERIOD_S": 900.0,
-    "cyme.monitoring.collector.JUDGE_PERIOD_S": 300.0,
-    "cyme.monitoring.queues.JUDGE_PERIOD_S": 300.0,
-    "cyme.monitoring.queue_poller.WANTED_PERIOD_S": 60.0,
-    "cyme.monitoring.queue_poller.BUSY_PERIOD_S": 60.0,
-    "cyme.monitoring.queue_poller.IDLE_PERIOD_S": 60.0,
-    "cyme.features.settling.loop.SETTLING_PERIOD_S": 20.0,
-    "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
+    "cyme.watching.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
+    "cyme.watching.diagnosis.loop.DIAGNOSIS_PERIOD_S": 900.0,
+    "cyme.watching.alerts.loop.ALERT_CHECK_PERIOD_S": 900.0,
+    "cyme.watching.collecting.collector.JUDGE_PERIOD_S": 300.0,
+    "cyme.watching.queues.monitor.JUDGE_PERIOD_S": 300.0,
+    "cyme.watching.queues.queue_poller.WANTED_PERIOD_S": 60.0,
+    "cyme.watching.queues.queue_poller.BUSY_PERIOD_S": 60.0,
+    "cyme.watching.queues.queue_poller.IDLE_PERIOD_S": 60.0,
+    "cyme.watching.settling.loop.SETTLING_PERIOD_S": 20.0,
+    "cyme.watching.history.history.WRITE_PERIOD_S": 10.0,
     # Only the reports on performance read these runs.
-    "cyme.monitoring.history.history.TaskHistory.note_run": lambda *_: None,
+    "cyme.watching.history.history.TaskHistory.note_run": lambda *_: None,
     "tests.support.playing.branch.AT_A_TIME": "25%",
 }
 

@@ -24,11 +24,11 @@ from benchmarks.verdicts.results import (
     is_finding_due,
     names,
 )
-from cyme.events.event import Event
-from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, OPEN
+from cyme.store.journal.event import Event
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
 from tests.support.clock import WALL_S
 from tests.support.days import Burst, Day, Span
 from tests.support.days.chance import stream

@@ -9,10 +9,10 @@ import msgspec
 
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, created, path_of, reply
+from cyme.base.text.urls import check_target
 from cyme.errors import InvalidRequest
-from cyme.features.alerts.rules.targets import URL_CHARS_MAX
 from cyme.models.access import Role
-from cyme.text.urls import check_target
+from cyme.watching.alerts.rules.targets import URL_CHARS_MAX
 
 _ALL = "/cluster/alert-targets"
 

@@ -42,6 +42,15 @@ from cyme.api.hosting.joining import JoiningResource
 from cyme.api.hosting.placement import PlacementResource
 from cyme.api.hosting.plans import PlansResource
 from cyme.api.hosting.rotation import RotationResource
+from cyme.api.http.problems import (
+    CHALLENGE_OF_BROWSERS,
+    CHALLENGE_OF_USERS,
+    MEDIA_TYPE,
+    Problem,
+    Refusal,
+    internal_problem,
+    problem_of,
+)
 from cyme.api.instances import InstancesResource
 from cyme.api.limits import LimitsResource
 from cyme.api.login import LoginResource
@@ -69,6 +78,7 @@ from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.scopes.guard import AppScopeGuard
+from cyme.api.service.service import Service
 from cyme.api.sessions import Authenticate, Sessions, claims_session
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.api.task_actions import TaskActionsResource
@@ -81,17 +91,7 @@ from cyme.api.vitals import VitalsResource
 from cyme.api.watched import WatchedAppGuard
 from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported
-from cyme.http.problems import (
-    CHALLENGE_OF_BROWSERS,
-    CHALLENGE_OF_USERS,
-    MEDIA_TYPE,
-    Problem,
-    Refusal,
-    internal_problem,
-    problem_of,
-)
-from cyme.monitoring.measures import BranchMeasures
-from cyme.service.service import Service
+from cyme.watching.vitals.measures import BranchMeasures
 
 logger = logging.getLogger(__name__)
 

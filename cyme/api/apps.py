@@ -15,8 +15,8 @@ from cyme.api.queues import QueueReply, queue_reply
 from cyme.api.releases import CodeReply, code_replies
 from cyme.api.replies import Ok, reply
 from cyme.api.workers import AppReply, app_changes, app_reply
-from cyme.application.settings import Origin
-from cyme.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.controller.application.settings import Origin
 from cyme.models.access import Role
 from cyme.models.application import Application
 from cyme.models.records import App

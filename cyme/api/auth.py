@@ -23,11 +23,11 @@ from cyme.api.access.policy import AccessPolicy
 from cyme.api.access.proxies import sign_of_proxy
 from cyme.api.access.throttle import PasswordThrottle
 from cyme.api.browsers import BrowserGuard, is_browser
+from cyme.api.http.peers import PEER
 from cyme.api.operations import ApiRequest
 from cyme.api.sessions import Authenticate, Sessions, check_csrf, claims_session, queues_url
+from cyme.base.greenlets.rate_limit import RateLimit
 from cyme.errors import CymeError, Forbidden, NotAuthenticated, Remedy
-from cyme.greenlets.rate_limit import RateLimit
-from cyme.http.peers import PEER
 from cyme.models.access import TOKEN_PREFIX, Caller
 
 logger = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ import msgspec
 from cyme.api.inputs import ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
-from cyme.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.models.branches import BranchInfo, BranchState, BranchVitals
 
 

@@ -22,10 +22,10 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NoReturn
 
 from cyme.api.sessions import queues_url
+from cyme.base.greenlets.rate_limit import RateLimit
+from cyme.base.text.urls import ANY_HOST, is_address
 from cyme.errors import CymeError, Forbidden, Misdirected
-from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.latest import Latest
-from cyme.text.urls import ANY_HOST, is_address
 
 logger = logging.getLogger(__name__)
 

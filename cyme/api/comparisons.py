@@ -12,8 +12,8 @@ from cyme.api.inputs import Name, WorkerParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.workers import worker_changes
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.errors import InvalidRequest, NotFound
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.records import WorkerSpec, env_map
 

@@ -11,10 +11,10 @@ from cyme.api.inputs import Name, Text
 from cyme.api.mutes import MuteReply
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
-from cyme.features.diagnosis.rules.findings import subjects_of
-from cyme.features.mutes.rules import mutes_of
 from cyme.models.access import Role
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import subjects_of
+from cyme.watching.mutes.rules import mutes_of
 
 
 class WhyParameters(msgspec.Struct, kw_only=True):

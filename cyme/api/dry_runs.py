@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct
 
+from cyme.api.http.problems import ParameterProblem
 from cyme.api.inputs import (
     Flag,
     InstanceParameters,
@@ -21,12 +22,11 @@ from cyme.api.parameters import Parameters
 from cyme.api.queues import declaration
 from cyme.api.schedules import schedule_changes
 from cyme.api.workers import app_changes, instance_changes
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.controller.proposals import Trial
 from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest, NotFound, Remedy
-from cyme.features.limits.rules import TASK_CHARS_MAX
-from cyme.greenlets.cooperation import cooperatively
-from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
+from cyme.watching.limits.rules import TASK_CHARS_MAX
 
 #: A whole fleet is tried in one request, because its changes depend on each other.
 TRIAL_BYTES_MAX = 4 * 1024 * 1024

@@ -14,11 +14,11 @@ from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Name, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
 from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
-from cyme.events.event import Cursor, Event, EventFilter, EventId, parse_event_id
-from cyme.greenlets.cooperation import cooperatively
-from cyme.service.service import Service
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.store.journal.event import Cursor, Event, EventFilter, EventId, parse_event_id
 from cyme.values import replace
 from cyme.version import __version__
 

@@ -13,6 +13,8 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, defstruct
 
+from cyme.base.text.durations import seconds_in
+from cyme.base.text.sizes import bytes_in, size_form
 from cyme.errors import InvalidRequest
 from cyme.models.fields import (
     DURATION_S_MAX,
@@ -25,8 +27,6 @@ from cyme.models.fields import (
 )
 from cyme.models.records import PARAMETERS
 from cyme.models.worker_spec import CONCURRENCY_MAX
-from cyme.text.durations import seconds_in
-from cyme.text.sizes import bytes_in, size_form
 
 
 def whole(least: int, most: int) -> Meta:

@@ -24,9 +24,9 @@ from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, 
 from cyme.api.replies import Ok, created, ok_with, path_of, reply
 from cyme.api.streaming.frames import EventReply
 from cyme.api.workers import InstanceReply, instance_changes, instance_reply, stats_shown
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.controller.results import FreshStatus, Written
 from cyme.errors import InvalidRequest
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance
 

@@ -12,11 +12,11 @@ from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Flag, ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
+from cyme.base.greenlets.gather import for_all
 from cyme.errors import CymeError
-from cyme.features.limits.rules import AT_ONCE_MAX, TASK_CHARS_MAX, limits_in
-from cyme.features.limits.use_cases import APPS_AT_A_TIME
-from cyme.greenlets.gather import for_all
 from cyme.models.limits import LimitUsage, TaskLimit
+from cyme.watching.limits.rules import AT_ONCE_MAX, TASK_CHARS_MAX, limits_in
+from cyme.watching.limits.use_cases import APPS_AT_A_TIME
 
 #: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0

@@ -10,15 +10,15 @@ import gevent
 import msgspec
 
 from cyme.api.auth import Authenticator
+from cyme.api.http.problems import Refusal
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
+from cyme.api.service.service import Service
 from cyme.api.sessions import check_csrf, is_secure
+from cyme.base.greenlets.rate_limit import RateLimit
+from cyme.base.runtime.build import build_version
 from cyme.errors import InvalidRequest, NotAuthenticated
-from cyme.greenlets.rate_limit import RateLimit
-from cyme.http.problems import Refusal
 from cyme.models.access import Caller
-from cyme.runtime.build import build_version
-from cyme.service.service import Service
 
 #: A failed login is answered after this delay, in seconds. If ``DELAYED_MAX`` are already delayed,
 #: it is answered at once.

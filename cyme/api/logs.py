@@ -8,12 +8,12 @@ from typing import Annotated, Literal
 import msgspec
 
 from cyme.api.auth import still_welcome
+from cyme.api.http.requests import MUST_END
 from cyme.api.inputs import Flag, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.features.logs.use_cases import LogReading
-from cyme.http.requests import MUST_END
 from cyme.models.access import Clearance, Role
 from cyme.models.worker_log import LINES_MAX, LogCounts, LogCursor, LogMasks, LogPosition, LogSearch
+from cyme.watching.logs.use_cases import LogReading
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
 

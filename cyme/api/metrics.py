@@ -13,7 +13,7 @@ from cyme.api.metering.dashboard import dashboard
 from cyme.api.metering.exposition import exposition
 from cyme.api.metering.table import OTHER
 from cyme.api.operations import ApiRequest, operation
-from cyme.monitoring.histogram import Histogram
+from cyme.models.figures.histogram import Histogram
 
 if TYPE_CHECKING:
     from cyme.api.metering.collector import MetricsCollector

@@ -12,7 +12,7 @@ from msgspec import Meta
 from cyme.api.inputs import Name, Until, moment_ahead
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
-from cyme.features.mutes.rules import NOTE_CHARS_MAX, SUBJECT_CHARS_MAX
+from cyme.watching.mutes.rules import NOTE_CHARS_MAX, SUBJECT_CHARS_MAX
 
 _ALL = "/cluster/mutes"
 

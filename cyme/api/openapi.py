@@ -11,9 +11,9 @@ import falcon
 import msgspec
 
 from cyme.api.history.task_filters import TaskFilterParameters
+from cyme.api.http.problems import MEDIA_TYPE as PROBLEM_TYPE
+from cyme.api.http.problems import Problem
 from cyme.api.operations import ApiRequest, Operation, Route, operation
-from cyme.http.problems import MEDIA_TYPE as PROBLEM_TYPE
-from cyme.http.problems import Problem
 from cyme.version import __version__
 
 _RELEASED_NAMES = {

@@ -33,11 +33,11 @@ from cyme.api.conditions import expected_version, prefers_async
 from cyme.api.inputs import Nothing
 from cyme.api.parameters import BODY_BYTES_MAX, PUBLIC_BODY_BYTES_MAX, Parameters, given_parameters
 from cyme.api.replies import created, encode, path_of
+from cyme.api.service.service import Service
 from cyme.controller.results import Written
 from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record
 from cyme.peers.late_branches import late_branches
-from cyme.service.service import Service
 
 #: The path segment that makes a write asynchronous, and its notation in a route.
 ASYNC_SEGMENT = "!"

@@ -18,12 +18,12 @@ import falcon
 import msgspec
 from msgspec import inspect as schema
 
+from cyme.api.http.problems import Refusal
 from cyme.api.inputs import ALIASES
+from cyme.base.text.decoding import decoded
 from cyme.errors import Fault, InvalidRequest, TooLarge
-from cyme.http.problems import Refusal
 from cyme.models.pools import pool_name
 from cyme.models.worker_options import raise_faults, suggestion
-from cyme.text.decoding import decoded
 
 BODY_BYTES_MAX = 1024 * 1024
 

@@ -15,13 +15,13 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, Reply, reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.vitals import QueueVitalsReply
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.errors import InvalidRequest
-from cyme.features.watching.pauses import Switched
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
 from cyme.store.pauses import stored_pauses
 from cyme.values import replace
+from cyme.watching.watch.pauses import Switched
 
 #: Timeout for a live query to a broker, in seconds.
 STATS_TIMEOUT_S = 5.0

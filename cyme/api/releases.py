@@ -18,10 +18,11 @@ from cyme.api.inputs import (
 )
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
 from cyme.api.workers import BrokerReply, spec_shown
-from cyme.application.locations import with_targets
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.controller.application.locations import with_targets
 from cyme.errors import InvalidRequest
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models import releases
 from cyme.models.access import Caller, Clearance, Role
 from cyme.models.changes import what_changed
@@ -34,7 +35,6 @@ from cyme.models.releases import (
     Verdict,
 )
 from cyme.models.running_workers import RELEASE_CHARS_MAX
-from cyme.service.service import Service
 from cyme.values import replace
 
 ReleaseName = Annotated[

@@ -11,7 +11,7 @@ from cyme.api.inputs import Name
 from cyme.api.mutes import MuteReply
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.features.mutes.rules import mutes_of_item
+from cyme.watching.mutes.rules import mutes_of_item
 
 
 class ReviewParameters(msgspec.Struct, kw_only=True):

@@ -11,7 +11,7 @@ from cyme.api.inputs import Name
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
 from cyme.api.unmanaged_workers import UnmanagedWorkerReply
-from cyme.features.workers.use_cases import GroupReport
+from cyme.watching.workers.use_cases import GroupReport
 
 
 class WorkerFilter(msgspec.Struct, kw_only=True):

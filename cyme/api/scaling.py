@@ -14,9 +14,9 @@ from cyme.api.inputs import Concurrency, Flag, Text, Texts, Until, moment_ahead,
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, reply
 from cyme.api.scopes.queue_apps import QueueApps
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.base.text.durations import seconds_in
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
-from cyme.features.scaling.rules.inputs import GroupReport
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.groups import Queues, sorted_queues
 from cyme.models.names import group_name
 from cyme.models.parameters import QUEUES_PER_INSTANCE_MAX
@@ -28,8 +28,8 @@ from cyme.models.scaling import (
     GroupScaling,
     Scaling,
 )
-from cyme.text.durations import seconds_in
 from cyme.values import replace
+from cyme.watching.scaling.rules.inputs import GroupReport
 
 Span = Annotated[
     float,

@@ -15,14 +15,14 @@ from cyme.api.inputs import DryRunParameters, Flag, ListParameters, SchedulePara
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Ok, path_of, reply
 from cyme.api.task_actions import TaskSentReply
-from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.features.schedules.rules.timetable import LATE_S_MAX, key_of
-from cyme.features.schedules.runs import PastRun
-from cyme.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
+from cyme.watching.schedules.rules.timetable import LATE_S_MAX, key_of
+from cyme.watching.schedules.runs import PastRun
 
 ScheduleNames = Annotated[
     list[Annotated[str, Meta(max_length=2 * NAME_CHARS_MAX + 1)]],

@@ -24,15 +24,15 @@ from cyme.api.inputs import (
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.scopes.queue_apps import QueueApps
+from cyme.base.text.corrections import Correction
 from cyme.errors import InvalidRequest
-from cyme.features.cancelling.use_cases import CANCEL_TIMEOUT_S
-from cyme.features.limits.per_worker import LIMITS, TaskType
-from cyme.features.retrying.corrections import RERUN_TIMEOUT_S
-from cyme.features.retrying.rules import RerunOptions
-from cyme.features.retrying.use_cases import RATE_DEFAULT
-from cyme.features.tasks.use_cases import SELECTED_MAX
 from cyme.models.access import Role
-from cyme.text.corrections import Correction
+from cyme.watching.cancelling.use_cases import CANCEL_TIMEOUT_S
+from cyme.watching.limits.per_worker import LIMITS, TaskType
+from cyme.watching.retrying.corrections import RERUN_TIMEOUT_S
+from cyme.watching.retrying.rules import RerunOptions
+from cyme.watching.retrying.use_cases import RATE_DEFAULT
+from cyme.watching.tasks.use_cases import SELECTED_MAX
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
 Rate = Annotated[

@@ -12,10 +12,10 @@ from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
 from cyme.api.scopes.queue_apps import QueueApps
+from cyme.api.service.service import Service
 from cyme.errors import InvalidRequest
-from cyme.monitoring.periods import MINUTES_RETENTION_S, minutes_of
-from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
-from cyme.service.service import Service
+from cyme.watching.history.chart_figures import STEPS_MIN, ChartFilter
+from cyme.watching.history.period_figures import MINUTES_RETENTION_S, minutes_of
 
 _HOURS = f"one of {', '.join(map(str, STEPS_MIN))}"
 

@@ -14,15 +14,15 @@ from cyme.api.inputs import whole
 from cyme.api.mutes import MuteReply
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.features.mutes.rules import mark_of
-from cyme.features.tasks.use_cases import SELECTED_MAX
-from cyme.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.models.releases import is_baseline
 from cyme.models.tasks import TaskState
-from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.failure_groups import FailureGroup, grouped, release_behind, trend_of
-from cyme.monitoring.listing.filters import CURED
 from cyme.values import replace
+from cyme.watching.accounts.record import Account
+from cyme.watching.listing.filters import CURED
+from cyme.watching.mutes.rules import mark_of
+from cyme.watching.tasks.failure_groups import FailureGroup, grouped, release_behind, trend_of
+from cyme.watching.tasks.use_cases import SELECTED_MAX
 
 #: A reply has at most this many groups.
 GROUPS_MAX = 200

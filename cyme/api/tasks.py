@@ -24,28 +24,28 @@ from cyme.api.history.task_filters import (
     wanted_tasks,
 )
 from cyme.api.history.task_links import links_of
+from cyme.api.http.problems import StillWaiting
 from cyme.api.inputs import Flag, Since, Texts
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
+from cyme.base.text.masking import masked_text, masked_value
 from cyme.errors import InvalidRequest
-from cyme.features.tasks import reach
-from cyme.features.tasks.outcomes import masked_outcome
-from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.attempts.attempt import Attempt
-from cyme.monitoring.attempts.fields import Shown
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import (
+from cyme.peers.late_branches import late_branches
+from cyme.values import replace
+from cyme.watching.attempts.attempt import Attempt
+from cyme.watching.attempts.fields import Shown
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.filters import (
     LIMIT_MAX,
     TaskFilter,
 )
-from cyme.monitoring.listing.merging import TaskList
-from cyme.monitoring.listing.orders import TaskOrder
-from cyme.peers.late_branches import late_branches
-from cyme.service.service import Service
-from cyme.text.masking import masked_text, masked_value
-from cyme.values import replace
+from cyme.watching.listing.merging import TaskList
+from cyme.watching.listing.orders import TaskOrder
+from cyme.watching.tasks import reach
+from cyme.watching.tasks.outcomes import masked_outcome
 
 WAIT_S_MAX = 600.0
 

@@ -11,10 +11,10 @@ import msgspec
 from cyme.api.inputs import DeletionParameters, Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, created, path_of, reply
+from cyme.base.text.durations import seconds_in
 from cyme.errors import InvalidRequest, StorageUnavailable
-from cyme.features.tokens.rules import LIFE_S_MAX, Purpose
 from cyme.models.access import STORE_LACKS_REVOCATION, THE_STORE, Role
-from cyme.text.durations import seconds_in
+from cyme.watching.tokens.rules import LIFE_S_MAX, Purpose
 
 _ALL = "/branches/{branch}/tokens"
 _OF_CLUSTER = "/cluster/tokens"

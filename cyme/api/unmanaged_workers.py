@@ -13,10 +13,10 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.task_actions import Seconds
 from cyme.api.workers import stats_shown
-from cyme.features.watching.rules import COMMANDS
+from cyme.base.text.masking import harmless_options, masked_settings
 from cyme.models.access import Clearance
 from cyme.models.worker_spec import CONCURRENCY_MAX
-from cyme.text.masking import harmless_options, masked_settings
+from cyme.watching.watch.rules import COMMANDS
 
 
 class UnmanagedTaskReply(msgspec.Struct, frozen=True, kw_only=True):

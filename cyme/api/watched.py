@@ -11,10 +11,10 @@ from typing import Any
 import falcon
 
 from cyme.api.operations import ApiRequest
+from cyme.base.text.words import listed
 from cyme.errors import Conflict
-from cyme.features.watching.loop import Watching
 from cyme.models.releases import PLATFORM_ADVICE
-from cyme.text.words import listed
+from cyme.watching.watch.loop import Watching
 
 #: These create nothing, except that any method queues a URL.
 _HARMLESS = frozenset({"GET", "HEAD", "DELETE"})

@@ -17,6 +17,9 @@ import msgspec
 
 from cyme.api.inputs import BrokerFields
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
+from cyme.base.text.masking import harmless_options
+from cyme.base.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
@@ -24,9 +27,6 @@ from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState
-from cyme.service.service import Service
-from cyme.text.masking import harmless_options
-from cyme.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
 from cyme.values import replace
 
 _BROKERS_CACHED_MAX = 512

@@ -15,11 +15,11 @@ from cyme.api.replies import reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.api.task_actions import Rate, TaskRetryReply
 from cyme.api.tasks import WorkflowProgressReply
-from cyme.features.retrying.use_cases import RATE_DEFAULT
-from cyme.features.workflows.listing import LIMIT_DEFAULT, LIMIT_MAX
-from cyme.features.workflows.rules.drawing import MEMBERS_DEFAULT, MEMBERS_MAX
-from cyme.features.workflows.rules.listing import state_named
 from cyme.values import replace
+from cyme.watching.retrying.use_cases import RATE_DEFAULT
+from cyme.watching.workflows.listing import LIMIT_DEFAULT, LIMIT_MAX
+from cyme.watching.workflows.rules.drawing import MEMBERS_DEFAULT, MEMBERS_MAX
+from cyme.watching.workflows.rules.listing import state_named
 
 #: So many rows of a reply have the arguments of their tasks.
 WITH_ARGUMENTS_MAX = 100

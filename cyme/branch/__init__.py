@@ -16,8 +16,9 @@ or never. Add a new task of that kind with ``base.dormancy.add``, or give its pa
 ``sleep_during``.
 
 Imports take most of a branch's start time and memory. So a branch never imports ``tasks`` or
-``inside.worker``, which load most of Celery. ``greenlets.late_import`` loads Celery's application
-and ``prometheus_client`` at their first use. ``tests/branch/test_imports.py`` checks these rules.
+``inside.worker``, which load most of Celery. ``base.greenlets.late_import`` loads Celery's
+application and ``prometheus_client`` at their first use. ``tests/branch/test_imports.py`` checks
+these rules.
 
 An upgrade may replace Cyme's files while a branch runs. So each half imports all of its modules at
 once, and ``hosting_start`` checks the version before it imports the second in a thread.

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from cyme.runtime.windows import IS_WINDOWS, needs_wsl
+from cyme.base.runtime.windows import IS_WINDOWS, needs_wsl
 
 _COMMANDS = {
     "init",
@@ -65,7 +65,7 @@ def end(exit_code: int) -> NoReturn:
 
 def _read_version() -> None:
     """In a checkout this runs git. Later, gevent would fork the whole branch for that."""
-    from cyme.runtime.build import build_version  # noqa: PLC0415 - the help needs no version
+    from cyme.base.runtime.build import build_version  # noqa: PLC0415 - the help needs no version
 
     build_version()
 

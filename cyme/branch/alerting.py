@@ -8,15 +8,15 @@ import stat
 from collections.abc import Callable
 from pathlib import Path
 
+from cyme.base.text.decoding import without_bom
+from cyme.branch.settings import Settings, proxy_variables, take_alert_secret
 from cyme.errors import SettingsError
-from cyme.features.alerts.facts import Thresholds
-from cyme.features.alerts.ping import Ping
-from cyme.features.alerts.rules.disk import shortage
-from cyme.monitoring.deliveries.http_sender import HttpSender
-from cyme.monitoring.deliveries.proxies import proxy_for
-from cyme.settings import Settings, proxy_variables, take_alert_secret
 from cyme.store.files import is_private
-from cyme.text.decoding import without_bom
+from cyme.watching.alerts.facts import Thresholds
+from cyme.watching.alerts.ping import Ping
+from cyme.watching.alerts.rules.disk import shortage
+from cyme.watching.deliveries.http_sender import HttpSender
+from cyme.watching.deliveries.proxies import proxy_for
 
 logger = logging.getLogger(__name__)
 

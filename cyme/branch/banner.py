@@ -11,15 +11,15 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cyme.base.runtime.build import build_version
+from cyme.base.text.urls import masked
 from cyme.branch.base import Base
 from cyme.branch.binding import is_exposed, is_loopback, url_of
 from cyme.branch.directory import AUTHORITY_FILE, DATABASE_FILE
 from cyme.branch.http_access import access_policy
 from cyme.branch.registry import RunningBranch, start_token
+from cyme.branch.settings import Loaded, Settings
 from cyme.interpreter import app_users
-from cyme.runtime.build import build_version
-from cyme.settings import Loaded, Settings
-from cyme.text.urls import masked
 
 _LABEL_COLUMNS = 13
 _COLUMNS_MIN = 60

@@ -9,7 +9,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cyme.application.loader import ApplicationLoader
+from cyme.base.clock import Clock
+from cyme.base.greenlets.dormancy import Dormancy
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
 from cyme.branch import logs
 from cyme.branch.cleanup import Cleanup, HeapTrimming
 from cyme.branch.cluster_memory import ClusterMemory, LastLife
@@ -25,22 +28,19 @@ from cyme.branch.directory import (
 from cyme.branch.history.search import History
 from cyme.branch.http_access import given_admin_token
 from cyme.branch.registry import ADMIN_TOKEN_FILE, running
+from cyme.branch.settings import Loaded, Settings, shared_dir, worker_environment
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
 from cyme.branch.tokens import TokenFile
 from cyme.branch.watched import broker_of_application
 from cyme.brokers.tasks.kept_application import KeptApplication
+from cyme.controller.application.loader import ApplicationLoader
 from cyme.errors import DuplicateBranch
-from cyme.events.log import Journal
-from cyme.events.writer import EventWriter, FileEventLog
-from cyme.greenlets.dormancy import Dormancy
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.interpreter.programs import Interpreter
-from cyme.models.clock import Clock
-from cyme.runtime.timers import timer_s
-from cyme.settings import Loaded, Settings, shared_dir, worker_environment
 from cyme.store.database.store import Database
 from cyme.store.interfaces import OutsideStore
+from cyme.store.journal.log import Journal
+from cyme.store.journal.writer import EventWriter, FileEventLog
 from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)

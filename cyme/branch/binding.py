@@ -6,10 +6,10 @@ import ipaddress
 import socket
 import ssl
 
+from cyme.api.http.server import listen, listen_at_path, tls_context
+from cyme.base.text import urls
+from cyme.branch.settings import Settings
 from cyme.errors import SettingsError
-from cyme.http.server import listen, listen_at_path, tls_context
-from cyme.settings import Settings
-from cyme.text import urls
 
 
 def bind(settings: Settings) -> socket.socket | None:

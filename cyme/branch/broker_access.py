@@ -7,7 +7,8 @@ from functools import partial
 
 from msgspec import Struct
 
-from cyme.application.known import KnownApplications
+from cyme.base.greenlets.part import Part
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.branch.access import AccessTo, BrokerAccess
 from cyme.branch.base import Base
 from cyme.branch.directory import CHANNELS_DIR, MOMENTS_FILE
@@ -50,15 +51,14 @@ from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.brokers.tasks.memory_results import MemoryResults
 from cyme.brokers.tasks.replies import KeptResults
 from cyme.brokers.tasks.routes import direct_route, relayed_route
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.lookup import Lookup
 from cyme.controller.relay import BrokerRelay
-from cyme.features.schedules.cluster_lease import ClusterLeases
-from cyme.greenlets.part import Part
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.cluster import Membership
 from cyme.models.records import Broker
-from cyme.monitoring.queues import QueuePollers
 from cyme.peers.peers import Peers
+from cyme.watching.queues.monitor import QueuePollers
+from cyme.watching.schedules.cluster_lease import ClusterLeases
 
 #: In a cluster of up to this many branches, each polls its workers at the configured interval.
 BRANCHES_UNSTRETCHED = 10

@@ -8,10 +8,10 @@ from __future__ import annotations
 import gc
 import logging
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.branch.daemon import release_free_memory
 from cyme.errors import CymeError
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
 from cyme.store.records import HELD_MAX, RecordStore
 
 logger = logging.getLogger(__name__)

@@ -11,8 +11,11 @@ from typing import Any
 
 import click
 
+from cyme.base.runtime.build import build_version
+from cyme.base.text.repeated_options import repetitions
 from cyme.branch import daemon
 from cyme.branch.options import SectionedCommand, options, split
+from cyme.branch.settings import Loaded, read_settings, worker_environment
 from cyme.errors import (
     CymeError,
     DirectoryUnusable,
@@ -20,9 +23,6 @@ from cyme.errors import (
     StartupError,
     StorageUnavailable,
 )
-from cyme.runtime.build import build_version
-from cyme.settings import Loaded, read_settings, worker_environment
-from cyme.text.repeated_options import repetitions
 
 PROGRAM = "cyme-branch"
 

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.options import options, split
 from cyme.branch.registry import SERVICE_HOME, SET_UP_DIR
+from cyme.branch.settings import Settings, read_settings, shared_dir
 from cyme.brokers.embedded.service import EmbeddedState
 from cyme.errors import DirectoryUnusable
 from cyme.hosting.cluster.secret import make_secret
 from cyme.models.access import Role
-from cyme.settings import Settings, read_settings, shared_dir
-from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.brokers.embedded.broker import EmbeddedBroker

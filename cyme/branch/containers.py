@@ -9,8 +9,8 @@ from pathlib import Path
 
 import psutil
 
+from cyme.branch.settings import Settings
 from cyme.models.status import InstanceState
-from cyme.settings import Settings
 from cyme.worker_protocol.linux import read_proc
 
 #: Minimal init programs for containers, which only start one process and reap zombies.

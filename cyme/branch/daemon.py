@@ -18,8 +18,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from cyme.branch.settings import take_home_of
 from cyme.errors import DirectoryLocked, SettingsError
-from cyme.settings import take_home_of
 
 READY_FLAG = "--ready-fd"
 

@@ -13,16 +13,16 @@ from functools import partial
 import gevent
 from msgspec import Struct
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
+from cyme.branch.settings import Loaded, shared_dir
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.brokers.embedded.service import EmbeddedService
 from cyme.brokers.monitors import Brokers
 from cyme.errors import EmbeddedBrokerFailed
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.clock import Clock
 from cyme.models.records import App, Broker, Instance
-from cyme.settings import Loaded, shared_dir
 from cyme.store.records import RecordStore
 from cyme.values import replace, repr_without
 

@@ -15,10 +15,10 @@ import stat
 from pathlib import Path
 from urllib.parse import quote
 
+from cyme.base.text.decoding import decoded
 from cyme.errors import DirectoryLocked, DirectoryUnusable, InvalidRequest, SettingsError
 from cyme.models.names import NAME_CHARS_MAX, check_name
 from cyme.store.files import keep_out_of_git, lock_file, replace_file
-from cyme.text.decoding import decoded
 
 LOCK_FILE = "branch.lock"
 NO_WATCH_FILE = "no-watch"  # exists if the last branch that ran here was not a watch

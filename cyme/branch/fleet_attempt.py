@@ -8,16 +8,16 @@ from typing import Final
 
 from msgspec import Struct
 
+from cyme.api.service.service import Service
+from cyme.base.text.words import counted
 from cyme.branch import fleet_entries
 from cyme.branch.fleet_file import FaultyFile, FleetFile
 from cyme.client import Client, fleet
 from cyme.errors import BrokerRefused, CymeError
-from cyme.features.applying.entries import EntryKey, EntryKind
 from cyme.models.policies import Declaration
 from cyme.models.records import Broker
-from cyme.service.service import Service
-from cyme.text.words import counted
 from cyme.values import replace
+from cyme.watching.applying.entries import EntryKey, EntryKind
 
 logger = logging.getLogger(__name__)
 

@@ -15,10 +15,10 @@ from hashlib import blake2b
 
 from cyme.client import fleet
 from cyme.client.fleet.toml import key_text
-from cyme.features.applying.entries import Entry, EntryKey, EntryKind
 from cyme.models.limits import TaskLimit
 from cyme.models.policies import Declaration
 from cyme.values import replace
+from cyme.watching.applying.entries import Entry, EntryKey, EntryKind
 
 Entries = Mapping[EntryKey, Entry]
 Declared = Mapping[EntryKey, Declaration]

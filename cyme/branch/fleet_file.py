@@ -8,11 +8,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cyme.branch.settings import Settings
 from cyme.branch.watched import watched_parameters
 from cyme.client import fleet
 from cyme.client.fleet.file import text_of
 from cyme.errors import SettingsError
-from cyme.settings import Settings
 from cyme.values import replace, repr_without
 
 logger = logging.getLogger(__name__)

@@ -20,22 +20,22 @@ from typing import Final
 import gevent
 
 from cyme.api.app import create_app
+from cyme.api.service.service import Service
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.runtime.timers import timer_s
 from cyme.branch.directory import LAST_FLEET_FILE
 from cyme.branch.fleet_attempt import Attempt, Obstacle
 from cyme.branch.fleet_file import FaultyFile, FleetFile
 from cyme.branch.in_process import InProcess
+from cyme.branch.settings import Settings
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.client import Client
 from cyme.client.fleet.values import masked_text
 from cyme.errors import StartupError
-from cyme.features.applying.entries import NoteCause
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role
-from cyme.runtime.timers import timer_s
-from cyme.service.service import Service
-from cyme.settings import Settings
 from cyme.store.files import replace_file
+from cyme.watching.applying.entries import NoteCause
 
 logger = logging.getLogger(__name__)
 

@@ -12,20 +12,20 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from cyme.application.interfaces import ReadStacks, WorkerLogs
 from cyme.branch.late_binding import LateBound
 from cyme.branch.single_branch import SingleBranch
+from cyme.controller.application.interfaces import ReadStacks, WorkerLogs
 from cyme.controller.interfaces import Supervision
-from cyme.features.diagnosis.rules.findings import Finding
 from cyme.models.branches import BranchInfo, ClusterView
 from cyme.models.cluster import Membership
+from cyme.models.figures.vitals import InstanceVitals
 from cyme.models.records import BranchId, Instance
 from cyme.models.stacks import Thread
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_log import LogPiece, LogPosition
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
-from cyme.monitoring.measures import BranchMeasures
-from cyme.monitoring.vitals import InstanceVitals
+from cyme.watching.diagnosis.rules.findings import Finding
+from cyme.watching.vitals.measures import BranchMeasures
 
 
 class LateMembers(LateBound[Membership]):

@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, cast
 
 from gevent.event import AsyncResult
 
+from cyme.base.greenlets.late_import import import_in_thread
+from cyme.base.greenlets.periodic_task import PeriodicTask, aligned
+from cyme.base.runtime.build import build_version, installed_version
 from cyme.branch.base import Base
 from cyme.branch.lone_watch import has_neighbour, records_need_hosting
 from cyme.branch.registry import changed_at
+from cyme.branch.settings import shared_dir
 from cyme.branch.shutdown_stack import StopAsked
 from cyme.errors import Conflict, CymeError, Unavailable
-from cyme.greenlets.late_import import import_in_thread
-from cyme.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.models.records import Record
-from cyme.runtime.build import build_version, installed_version
-from cyme.settings import shared_dir
 
 if TYPE_CHECKING:
     from cyme.branch.hosting.half import HostingHalf

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from cyme.api.access.policy import AccessPolicy, TrustedProxy
+from cyme.base.text.decoding import decoded
+from cyme.branch.settings import Loaded, Settings, kinds
 from cyme.errors import SettingsError
 from cyme.models.access import Caller, digest_of
-from cyme.settings import Loaded, Settings, kinds
-from cyme.text.decoding import decoded
 
 _OF_PROXY = ("proxy-role", "proxy-user-header", "proxy-groups-header")
 _TOKEN_FILE_BYTES_MAX = 1024

@@ -25,9 +25,9 @@ from __future__ import annotations
 from typing import Generic, Protocol, TypeVar
 
 from cyme.brokers.connection.serializers import Decode, Serialized
-from cyme.features.diagnosis.rules.findings import Finding
 from cyme.models.alerts import Alert
 from cyme.models.records import Broker
+from cyme.watching.diagnosis.rules.findings import Finding
 
 T = TypeVar("T")
 

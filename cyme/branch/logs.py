@@ -20,8 +20,8 @@ from typing import Any, TextIO
 
 from gevent.monkey import get_original
 
+from cyme.base.text.urls import MASK, masked_in
 from cyme.errors import SettingsError
-from cyme.text.urls import MASK, masked_in
 from cyme.worker_protocol import system
 
 logger = logging.getLogger(__name__)

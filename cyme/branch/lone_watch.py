@@ -5,12 +5,12 @@ That half runs the workers of instances, and the cluster. A lone watch has neith
 
 from __future__ import annotations
 
+from cyme.base.runtime.timers import timer_s
 from cyme.branch.base import Base
 from cyme.branch.directory import ADOPTIONS_FILE, RESTORE_CHECK_FILE, WORKERS_DIR
 from cyme.branch.registry import running
+from cyme.branch.settings import Settings, shared_dir
 from cyme.models.releases import needs_driver
-from cyme.runtime.timers import timer_s
-from cyme.settings import Settings, shared_dir
 from cyme.store.records import RecordStore
 
 #: The period of the tasks that have little work in a lone watch, in seconds.

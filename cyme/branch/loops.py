@@ -12,6 +12,9 @@ from math import inf
 
 from msgspec import Struct
 
+from cyme.api.service.service import Service
+from cyme.base.greenlets.periodic_task import PeriodicTask, aligned
+from cyme.base.runtime.timers import timer_s
 from cyme.branch.alerting import disk_shortage, ping_of, thresholds_of
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts
@@ -19,28 +22,25 @@ from cyme.branch.hosting_binding import AlertingSupervision, HostingReports
 from cyme.branch.lone_watch import DORMANT_PERIOD_S
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.brokers.keys import broker_key
-from cyme.features.alerts.facts import AlertSources
-from cyme.features.alerts.loop import AlertMonitor
-from cyme.features.alerts.stored import StoredAlerts
-from cyme.features.diagnosis.loop import DiagnosisMonitor
-from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.features.diagnosis.rules.observations import observed
-from cyme.features.mirroring.loop import MIRROR_PERIOD_S
-from cyme.features.reachability import brokers as reachability
-from cyme.features.schedules.beat import FOLLOW_S
-from cyme.features.schedules.loop import Scheduler
-from cyme.features.schedules.run_monitor import RunMonitor
-from cyme.features.schedules.unsent import UnsentRuns
-from cyme.features.tasks.loop import asking_for_depth
-from cyme.features.watching import loop as watching
-from cyme.greenlets.periodic_task import PeriodicTask, aligned
+from cyme.controller.leaders.namespaces import Namespaces
 from cyme.models.records import App
-from cyme.monitoring.broker_budgets import BrokerBudgets
-from cyme.monitoring.namespaces import Namespaces
-from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
-from cyme.runtime.timers import timer_s
-from cyme.service.service import Service
 from cyme.values import replace
+from cyme.watching.alerts.facts import AlertSources
+from cyme.watching.alerts.loop import AlertMonitor
+from cyme.watching.alerts.stored import StoredAlerts
+from cyme.watching.diagnosis.loop import DiagnosisMonitor
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
+from cyme.watching.diagnosis.rules.observations import observed
+from cyme.watching.mirroring.loop import MIRROR_PERIOD_S
+from cyme.watching.queues.broker_budgets import BrokerBudgets
+from cyme.watching.reachability import brokers as reachability
+from cyme.watching.schedules.beat import FOLLOW_S
+from cyme.watching.schedules.loop import Scheduler
+from cyme.watching.schedules.run_monitor import RunMonitor
+from cyme.watching.schedules.unsent import UnsentRuns
+from cyme.watching.tasks.loop import asking_for_depth
+from cyme.watching.traces.exporter import TraceExporter, collector_outbox
+from cyme.watching.watch import loop as watching
 
 #: The period for asking other branches about applications that this one does not know, in seconds.
 LEARN_S = timer_s(5.0)

@@ -1,4 +1,4 @@
-"""This machine's resources for workers: ``cyme.application.interfaces.Machine``."""
+"""This machine's resources for workers: ``cyme.controller.application.interfaces.Machine``."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from pathlib import Path
 
 import psutil
 
-from cyme.application import locations
+from cyme.base.greenlets.threads import in_thread
 from cyme.branch.beat_processes import BEAT_OPTION, beats_of
-from cyme.greenlets.threads import in_thread
+from cyme.controller.application import locations
 from cyme.interpreter.programs import may_execute
 from cyme.models.records import Broker, Targets, WorkerSpec
 from cyme.models.releases import CodeLocation

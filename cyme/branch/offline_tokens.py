@@ -11,12 +11,12 @@ import msgspec
 from cyme.branch.directory import CLUSTER_TOKENS_FILE, ID_FILE, TOKENS_FILE
 from cyme.branch.tokens import TokenFile
 from cyme.errors import Conflict, DirectoryUnusable, NotFound
-from cyme.features.tokens.pending import changes_in, text_of
-from cyme.features.tokens.rules import ClusterToken, Purpose, TokenName, check_room, made_by, merged
 from cyme.models.access import FIRST_ADMIN, Role, TokenInfo, digest_of
 from cyme.models.names import check_name
 from cyme.models.records import BranchId
 from cyme.store.token_secrets import new_secret
+from cyme.watching.tokens.pending import changes_in, text_of
+from cyme.watching.tokens.rules import ClusterToken, Purpose, TokenName, check_room, made_by, merged
 
 #: The maker of a token for which nobody showed a token.
 _MAKER = "local"

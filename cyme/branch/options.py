@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from cyme.settings import TABLE, Flags, Setting, SettingsSection
+from cyme.branch.settings import TABLE, Flags, Setting, SettingsSection
 
 CONFIG = "config"
 

@@ -16,9 +16,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 
-from cyme.runtime.windows import IS_WINDOWS
+from cyme.base.runtime.windows import IS_WINDOWS
+from cyme.base.text.decoding import decoded
 from cyme.store.files import is_private, keep_out_of_git, replace_file, usual_state_dir
-from cyme.text.decoding import decoded
 from cyme.values import asdict
 from cyme.worker_protocol import system
 

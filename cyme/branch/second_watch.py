@@ -23,11 +23,11 @@ from typing import Final
 from cyme.branch import directory as names
 from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import ADMIN_TOKEN_FILE
+from cyme.branch.settings import Loaded, Settings
 from cyme.errors import DirectoryLocked, DirectoryUnusable
-from cyme.features.tokens.rules import TokenName
-from cyme.settings import Loaded, Settings
 from cyme.store.files import lock_file, replace_file
 from cyme.values import replace
+from cyme.watching.tokens.rules import TokenName
 
 #: The second watch checks the directory this often, in seconds.
 DIRECTORY_CHECK_PERIOD_S: Final = 1.0

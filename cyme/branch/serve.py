@@ -15,6 +15,7 @@ from importlib import import_module
 
 import gevent
 
+from cyme.base.greenlets.closing import close_directories_at_once
 from cyme.branch import daemon, logs
 from cyme.branch.alerting import alert_secret
 from cyme.branch.banner import BranchFacts, banner
@@ -24,6 +25,14 @@ from cyme.branch.history.search import find_history, watched_workers
 from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import register
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch, may_wait
+from cyme.branch.settings import (
+    Loaded,
+    Settings,
+    describe,
+    forget_secrets,
+    shared_dir,
+    take_notify_socket,
+)
 from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
@@ -32,8 +41,6 @@ from cyme.branch.wiring import Apply, start_branch
 from cyme.brokers.connection.compression import limit_decompression
 from cyme.brokers.connection.redis_layouts import learn_layouts
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
-from cyme.greenlets.closing import close_directories_at_once
-from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir, take_notify_socket
 from cyme.store.interfaces import OutsideStore
 from cyme.values import replace
 

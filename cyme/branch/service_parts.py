@@ -8,7 +8,8 @@ from functools import partial
 
 import psutil
 
-from cyme.application.known import KnownApplications
+from cyme.api.service.parts import Parts
+from cyme.base.runtime import sqlite_library
 from cyme.branch.access import AnyInspections, AnyLimitReader, AnySurveys
 from cyme.branch.alerting import sender_of
 from cyme.branch.base import Base
@@ -30,18 +31,17 @@ from cyme.branch.watched import watched_parameters
 from cyme.brokers.keys import NamespaceOf
 from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.stored_rules import open_rules
-from cyme.features.alerts.targets import AlertTargets
-from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.limits.loop import LimitFiles
-from cyme.features.mutes.shared import SharedMutes
-from cyme.features.schedules.unsent import UnsentRuns
-from cyme.features.tokens.shared import SharedTokens
+from cyme.controller.application.known import KnownApplications
 from cyme.models.cluster import Membership
-from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.queues import QueueMonitor
 from cyme.peers.peers import Peers
-from cyme.runtime import sqlite_library
-from cyme.service.parts import Parts
+from cyme.watching.alerts.targets import AlertTargets
+from cyme.watching.cancelling.file import CancelledTasks
+from cyme.watching.history.writer import DAY_S, HistoryWriter
+from cyme.watching.limits.loop import LimitFiles
+from cyme.watching.mutes.shared import SharedMutes
+from cyme.watching.queues.monitor import QueueMonitor
+from cyme.watching.schedules.unsent import UnsentRuns
+from cyme.watching.tokens.shared import SharedTokens
 
 logger = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
+from cyme.base.greenlets.part import Part
 from cyme.errors import CymeError
-from cyme.greenlets.part import Part
 
 logger = logging.getLogger(__name__)
 

@@ -6,13 +6,13 @@ import socket
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 
+from cyme.base.runtime.build import build_version
 from cyme.branch.base import Base
 from cyme.branch.binding import url_of
 from cyme.errors import OwnerUnreachable
 from cyme.models.branches import BranchInfo, ClusterView
 from cyme.models.records import BranchId, Instance
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.runtime.build import build_version
 from cyme.store.records import RecordStore
 
 _DIGEST_BYTES = 8

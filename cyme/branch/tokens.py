@@ -31,12 +31,12 @@ from cyme.errors import (
     StorageUnavailable,
     TooLarge,
 )
-from cyme.features.tokens.pending import changes_in
 from cyme.models.access import FIRST_ADMIN, Caller, Role, TokenInfo, digest_of
 from cyme.models.names import check_name
 from cyme.store.files import lock_file, replace_file
 from cyme.store.token_secrets import new_secret
 from cyme.values import replace
+from cyme.watching.tokens.pending import changes_in
 
 logger = logging.getLogger(__name__)
 

@@ -10,22 +10,22 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from cyme.application.loader import ApplicationLoader
-from cyme.application.sources import source_of
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.branch.default_broker import LAST_RESORT, DefaultBroker
 from cyme.branch.directory import APPLICATIONS_DIR
+from cyme.branch.settings import Settings, shared_dir, take_loaded_application, worker_environment
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.kept_application import KeptApplication
+from cyme.controller.application.loader import ApplicationLoader
+from cyme.controller.application.sources import source_of
 from cyme.errors import BrokerUnavailable, InvalidRequest, SettingsError, WorkerStartFailed
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.changes import spec_with
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker, WorkerSpec
-from cyme.settings import Settings, shared_dir, take_loaded_application, worker_environment
 
 
 def watched_parameters(settings: Settings) -> dict[str, object]:

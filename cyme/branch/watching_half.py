@@ -8,10 +8,7 @@ from functools import partial
 
 from msgspec import Struct
 
-from cyme.application.known import KnownApplications
-from cyme.application.last_good_file import LastGoodFile
-from cyme.application.loader import ApplicationLoader
-from cyme.application.logins import LoginMonitor
+from cyme.api.service.service import Service
 from cyme.branch.base import Base
 from cyme.branch.broker_access import BrokerParts, start_brokers
 from cyme.branch.directory import (
@@ -25,11 +22,14 @@ from cyme.branch.service_parts import open_feature_files, service_parts
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.brokers.connection.connections import take_refused_logins
 from cyme.brokers.queues.namespaces import identify_namespaces
-from cyme.features.schedules.unsent import UnsentRuns
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.last_good_file import LastGoodFile
+from cyme.controller.application.loader import ApplicationLoader
+from cyme.controller.application.logins import LoginMonitor
+from cyme.controller.leaders.namespaces import Namespaces
 from cyme.models.branches import BranchInfo
-from cyme.monitoring.namespaces import Namespaces
 from cyme.peers.peers import Peers
-from cyme.service.service import Service
+from cyme.watching.schedules.unsent import UnsentRuns
 
 
 class Places(Struct, frozen=True, kw_only=True):

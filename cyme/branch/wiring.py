@@ -30,7 +30,12 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from cyme.api.app import Extension, create_app
+from cyme.api.http.prefix import under_prefix
+from cyme.api.http.server import HttpServer
+from cyme.api.service.service import Service
 from cyme.api.streaming.broadcaster import Broadcaster
+from cyme.base.greenlets.hub_lag import HubLag
+from cyme.base.greenlets.periodic_task import PeriodicTask, aligned
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import host_names, is_loopback, on_network
@@ -46,6 +51,7 @@ from cyme.branch.lone_watch import (
     settings_need_hosting,
 )
 from cyme.branch.loops import start_loops
+from cyme.branch.settings import Loaded, Settings
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.single_branch import SingleBranch, own_info
 from cyme.branch.watched import check_watchable
@@ -53,17 +59,11 @@ from cyme.branch.watching_half import WatchingHalf, build_watching_half
 from cyme.brokers.monitors import Brokers
 from cyme.brokers.tasks.kept_application import KeptApplication
 from cyme.errors import CymeError, StartupError
-from cyme.features.tokens import use_cases as tokens
-from cyme.greenlets.hub_lag import HubLag
-from cyme.greenlets.periodic_task import PeriodicTask, aligned
-from cyme.http.prefix import under_prefix
-from cyme.http.server import HttpServer
 from cyme.models.records import Broker
-from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
-from cyme.service.service import Service
-from cyme.settings import Loaded, Settings
 from cyme.store.interfaces import OutsideStore
 from cyme.values import replace
+from cyme.watching.tokens import use_cases as tokens
+from cyme.watching.vitals.measures import BranchMeasures, DatabaseMeasures
 
 if TYPE_CHECKING:
     from cyme.branch.hosting.half import HostingHalf

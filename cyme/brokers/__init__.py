@@ -11,5 +11,5 @@ The adapters of a relayed broker use a ``Relay`` in place of a connection (``rel
 above them differs. ``controller.relay`` finds the branch of a worker, which uses the *local
 channel* (``worker_protocol.local_channel``), or the branch whose interpreter serves the app. Such a
 ``Broker`` carries the name of its app, because equal URLs may have different credentials. The
-branches agree on its lease themselves (``features.schedules.cluster_lease``).
+branches agree on its lease themselves (``watching.schedules.cluster_lease``).
 """

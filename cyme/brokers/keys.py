@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import lru_cache
 from hashlib import sha256
 
+from cyme.base.text.urls import parts_of
 from cyme.models.records import Broker, BrokerOptions
-from cyme.text.urls import parts_of
 
 #: The periodic work compares the same few brokers many times a second, and parsing is slow.
 _PARSED_MAX = 256

@@ -17,17 +17,17 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from msgspec import Struct
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.interfaces import BrokerView, Control, OwnWorkers, ReturnedTasks
 from cyme.brokers.measures import BrokerMeasures
 from cyme.errors import AWAIT_LOAD, BrokerUnavailable, DeadlineExceeded, FailureKind
-from cyme.events.log import Journal
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.releases.outages import Outages, begun, ended
 from cyme.models.workers import Report
-from cyme.runtime.timers import timer_s
+from cyme.store.journal.log import Journal
 from cyme.values import replace
 
 POLL_TIMEOUT_S = 2.0

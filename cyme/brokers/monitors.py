@@ -9,15 +9,15 @@ from typing import cast
 
 from gevent.pool import Group
 
+from cyme.base.clock import Clock
 from cyme.brokers.interfaces import BrokerView, Control
 from cyme.brokers.keys import broker_key
 from cyme.brokers.measures import BrokerMeasures
 from cyme.brokers.monitor import BrokerMonitor, PollAnswer, PolledNodes
 from cyme.errors import Overloaded
-from cyme.events.log import Journal
-from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.releases.outages import Outages, ages_s
+from cyme.store.journal.log import Journal
 
 BROKERS_MAX = 64
 

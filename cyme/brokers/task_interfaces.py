@@ -8,8 +8,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from cyme.base.greenlets.part import Part
+from cyme.base.text.corrections import Correction
 from cyme.brokers.connection.serializers import Serialized
-from cyme.greenlets.part import Part
 from cyme.models.application import ApplicationSource
 from cyme.models.prepared_tasks import (
     AppCode,
@@ -30,7 +31,6 @@ from cyme.models.tasks import (
     TaskRequest,
     WebhookRequest,
 )
-from cyme.text.corrections import Correction
 from cyme.values import repr_without
 
 

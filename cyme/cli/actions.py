@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.text.durations import duration_text
+from cyme.base.text.words import counted
 from cyme.cli import application, kinds
 from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
 from cyme.cli.kinds import ResourceKind
@@ -16,8 +18,6 @@ from cyme.cli.rows import ConsumerRow
 from cyme.client.errors import ClientError, ConnectionFailed, PreconditionFailed
 from cyme.client.info import TypedInfo
 from cyme.client.replies.workers import AppInfo, ConcurrencyInfo, InstanceInfo, OkInfo
-from cyme.text.durations import duration_text
-from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cyme.base.text.durations import duration_text
 from cyme.cli.last_queue import application_of
 from cyme.cli.rows import QueueRow, TokenRow
 from cyme.cli.text import figures
@@ -23,7 +24,6 @@ from cyme.client.replies.tasks import (
     WorkflowRowInfo,
 )
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
-from cyme.text.durations import duration_text
 
 _NO_ARGUMENTS = frozenset({"()", "[]", "{}"})
 

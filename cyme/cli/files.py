@@ -1,7 +1,7 @@
 """Reads text and environment variables from a file or from standard input.
 
-A project's ``.env`` has the format of ``importing.env_files``. The file that ``cyme export`` writes
-for ``cyme apply`` is for shells too, so ``read_variables`` follows their quoting.
+A project's ``.env`` has the format of ``cli.importing.env_files``. The file that ``cyme export``
+writes for ``cyme apply`` is for shells too, so ``read_variables`` follows their quoting.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from cyme.base.text.decoding import decoded
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage
-from cyme.text.decoding import decoded
 
 BYTES_MAX = 16 * 1024 * 1024
 
@@ -90,8 +90,8 @@ def read_env_files(paths: Iterable[str], warn: Callable[[str], None]) -> dict[st
 
 def env_variables(texts: Iterable[tuple[str, str]], warn: Callable[[str], None]) -> dict[str, str]:
     """Return the same for files that have been read, each as its path and its text."""
-    from cyme.importing.env_files import EnvFiles  # noqa: PLC0415 - few commands need it
-    from cyme.importing.services import Unreadable  # noqa: PLC0415 - as above
+    from cyme.cli.importing.env_files import EnvFiles  # noqa: PLC0415 - few commands need it
+    from cyme.cli.importing.services import Unreadable  # noqa: PLC0415 - as above
 
     files = EnvFiles(environment.whole())
     for path, text in texts:

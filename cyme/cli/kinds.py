@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Generic
 
+from cyme.base.text.durations import duration_text
 from cyme.cli import cells
 from cyme.cli.rows import (
     ConsumerRow,
@@ -39,7 +40,6 @@ from cyme.client.replies.workers import (
     UnmanagedWorkerInfo,
     WorkerGroupInfo,
 )
-from cyme.text.durations import duration_text
 
 
 @dataclass(frozen=True, slots=True, eq=False)

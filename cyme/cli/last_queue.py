@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import does, listed
 from cyme.cli.rows import infos
 from cyme.client.errors import ClientError
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
-from cyme.text.words import does, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -59,7 +59,7 @@ def _ids(client: Client, broker: str | None) -> list[str]:
     """Return the sorted ids. With a broker, return only branches that own instances on it."""
     if broker is None:
         return sorted(client.branches)
-    from cyme.text.urls import masked, normal  # noqa: PLC0415 - only for --broker
+    from cyme.base.text.urls import masked, normal  # noqa: PLC0415 - only for --broker
 
     broker_url = masked(normal(broker))
     return sorted(

@@ -10,10 +10,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.runtime.windows import IS_WINDOWS
 from cyme.cli import environment
 from cyme.cli.exits import BadUsage
 from cyme.client.addresses import LOOPBACK, address_of
-from cyme.runtime.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

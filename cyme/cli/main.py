@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import sys
 
-from cyme.runtime.windows import IS_WINDOWS
+from cyme.base.runtime.windows import IS_WINDOWS
 
 _WATCHES = ("watch", "flower")
 _HIDDEN_LINE = "_CYME_COMMAND_LINE"

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from cyme.base.text.durations import seconds_in
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import Decorator, option, together
-from cyme.text.durations import seconds_in
 
 When = float | datetime | None
 

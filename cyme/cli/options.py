@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from cyme.base.text.repeated_options import overridden
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.given import DEFAULT_WAIT_TIMEOUT_S, given_in, is_typed
-from cyme.text.repeated_options import overridden
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -97,7 +97,7 @@ def together(*decorators: Decorator) -> Decorator:
 
 
 def _seconds(given: object) -> float:
-    from cyme.text.durations import seconds_in  # noqa: PLC0415 - the overview needs none
+    from cyme.base.text.durations import seconds_in  # noqa: PLC0415 - the overview needs none
 
     seconds = seconds_in(str(given))
     if seconds is None:

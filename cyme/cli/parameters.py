@@ -14,6 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
+from cyme.base.text.repeated_options import overridden
+from cyme.base.text.urls import MASK, with_password
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import env_variables, read_env_files, read_text
@@ -21,8 +23,6 @@ from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.replies.workers import InstanceInfo, WorkerInfo
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.text.repeated_options import overridden
-from cyme.text.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
 _MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.LINKS, Kind.JSON_OBJECT)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import click
 
+from cyme.base.text.words import counted, listed
 from cyme.cli import kinds
 from cyme.cli.options import option
 from cyme.cli.printing import table
@@ -30,7 +31,6 @@ from cyme.client.replies.performance import (
     ReleaseSummaryInfo,
 )
 from cyme.client.replies.releases import ReleaseInfo
-from cyme.text.words import counted, listed
 
 HOURS = {"hour": 1, "day": 24, "week": 168}
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.text.words import counted, does, listed
 from cyme.cli import scaler
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.printing import print_data
@@ -19,7 +20,6 @@ from cyme.cli.scaling import (
 )
 from cyme.client.replies.apps import ScalingInfo, WantedInfo
 from cyme.client.replies.workers import InstanceInfo
-from cyme.text.words import counted, does, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.clean import harmless, json_safe, one_line
@@ -18,7 +19,6 @@ from cyme.cli.text.figures import date_time
 from cyme.cli.text.tables import Column, R, Row, Table
 from cyme.client.info import InfoT, plain
 from cyme.client.replies.cluster import MissingPeriodInfo
-from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

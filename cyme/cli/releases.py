@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.text.retry_lines import retry_line
+from cyme.base.text.words import counted, first_few
 from cyme.cli import actions, kinds, waiting
 from cyme.cli.cells import change_text
 from cyme.cli.exits import CommandFailed, Exit
@@ -16,8 +18,6 @@ from cyme.cli.printing import print_rows
 from cyme.cli.rows import infos
 from cyme.client.replies.releases import GroupVerdictInfo, ReleaseInfo, ShipmentInfo, VerdictInfo
 from cyme.models.status import ChangeState
-from cyme.text.retry_lines import retry_line
-from cyme.text.words import counted, first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

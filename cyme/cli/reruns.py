@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Sequence
 
+from cyme.base.text.words import counted
 from cyme.cli import waiting
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import option
@@ -14,7 +15,6 @@ from cyme.cli.reading.task_values import list_taken
 from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.client.replies.tasks import RerunInfo, TaskRetryInfo
-from cyme.text.words import counted
 
 #: A retry reports its progress this often, in seconds.
 PROGRESS_S = 2.0

@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
+from cyme.base.runtime.windows import IS_WINDOWS, prepare_output
+from cyme.base.text.repeated_options import repetitions
+from cyme.base.text.words import did_you_mean
 from cyme.cli import messages
 from cyme.cli.catalogue import ENTRIES, LISTS, NAMES, OVERVIEW
 from cyme.cli.environment import takes_colour, wants_tracebacks
@@ -21,9 +24,6 @@ from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
-from cyme.runtime.windows import IS_WINDOWS, prepare_output
-from cyme.text.repeated_options import repetitions
-from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -117,7 +117,7 @@ class Root(click.Group):
 
 def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     if is_asked and not ctx.resilient_parsing:
-        from cyme.runtime.build import build_version  # noqa: PLC0415 - it runs git
+        from cyme.base.runtime.build import build_version  # noqa: PLC0415 - it runs git
 
         click.echo(f"{PROGRAM} {build_version()}")
         ctx.exit()

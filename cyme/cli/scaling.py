@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from cyme.base.text.durations import duration_text
+from cyme.base.text.words import counted
 from cyme.cli.text.clean import one_line
 from cyme.client.errors import Unavailable
 from cyme.client.replies.apps import BoundsInfo, ScalingInfo, WantedInfo
 from cyme.client.replies.workers import MarkInfo
-from cyme.text.durations import duration_text
-from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

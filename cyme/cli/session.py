@@ -11,6 +11,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.cli import environment, messages
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.text.clean import one_line
@@ -18,7 +19,6 @@ from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
 from cyme.client.calls import DEFAULT_REQUEST_TIMEOUT_S
 from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
-from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen

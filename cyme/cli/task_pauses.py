@@ -6,11 +6,11 @@ import shlex
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli import unmanaged
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.rows import infos
 from cyme.client.replies.apps import LimitInfo
-from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import (
     ALERT_TARGETS,
@@ -18,7 +19,6 @@ from cyme.cli.kinds import (
     RELEASES,
     ResourceKind,
 )
-from cyme.text.words import did_you_mean
 
 _BY_NAME: Mapping[str, ResourceKind[Any]] = {
     name: kind for kind in KINDS for name in kind.names

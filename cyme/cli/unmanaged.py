@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import does
 from cyme.client.errors import ClientError
 from cyme.client.replies.workers import UnmanagedWorkerInfo
-from cyme.text.words import does
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from cyme.base.text.words import first_few
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.rows import infos
 from cyme.cli.session import AWAY, CommandSession
@@ -13,7 +14,6 @@ from cyme.client.errors import NotFound
 from cyme.client.replies.cluster import BranchInfo
 from cyme.client.replies.workers import InstanceInfo
 from cyme.models.status import ChangeState
-from cyme.text.words import first_few
 
 #: How long to wait for the workers of a drained branch to finish their tasks.
 DRAIN_WAIT_S = 24 * 3600.0

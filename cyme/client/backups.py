@@ -8,11 +8,11 @@ from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import BinaryIO
 
+from cyme.base.formats.backup_format import BadBackup, read_backup
+from cyme.base.runtime.windows import IS_WINDOWS
 from cyme.client.calls import Calls
 from cyme.client.errors import BadReply
 from cyme.client.replies.backups import BackupInfo
-from cyme.formats.backup_format import BadBackup, read_backup
-from cyme.runtime.windows import IS_WINDOWS
 
 #: The branch may be silent for this many seconds, while it fetches code or copies a large file.
 BACKUP_SILENCE_S = 180.0

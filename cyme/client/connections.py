@@ -27,13 +27,13 @@ from pathlib import Path
 from select import select
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from cyme.base.runtime.windows import IS_WINDOWS
+from cyme.base.text.urls import CLUSTER_SERVER_NAME
 from cyme.client.addresses import BranchAddress
 from cyme.client.chunks import ChunkDecoder
 from cyme.client.errors import BadReply, ClientError, ConnectionFailed, Timeout, TooLarge
 from cyme.client.messages import Deadline, Reply, Request
 from cyme.errors import Remedy
-from cyme.runtime.windows import IS_WINDOWS
-from cyme.text.urls import CLUSTER_SERVER_NAME
 from cyme.worker_protocol import system
 
 if TYPE_CHECKING:

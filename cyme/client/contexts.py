@@ -21,10 +21,10 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
+from cyme.base.runtime.windows import IS_WINDOWS
+from cyme.base.text.decoding import decoded
+from cyme.base.text.words import did_you_mean
 from cyme.errors import InvalidRequest, NotFound
-from cyme.runtime.windows import IS_WINDOWS
-from cyme.text.decoding import decoded
-from cyme.text.words import did_you_mean
 
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}\Z")
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable
 from pathlib import Path, PurePosixPath
 
-from cyme.formats.archives import GIT_ARCHIVAL
+from cyme.base.formats.archives import GIT_ARCHIVAL
 
 _MANIFESTS = frozenset({"pyproject.toml", "setup.py", "setup.cfg"})
 _FROM_GIT = re.compile(

@@ -14,12 +14,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from cyme.base.formats import archives
 from cyme.client.errors import InvalidRequest
 from cyme.client.git_versions import archival_files
 from cyme.client.omissions import needed_files
 from cyme.client.unix_files import UnixFiles
 from cyme.client.workspaces import workspace_root
-from cyme.formats import archives
 
 GIT_S = 120.0
 

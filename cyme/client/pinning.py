@@ -18,12 +18,12 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from cyme.base.text.urls import CLUSTER_SERVER_NAME, is_address
 from cyme.client.addresses import BranchAddress, address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections, hosts_of
 from cyme.client.errors import ClientError, ConnectionFailed, Timeout
 from cyme.client.replies.cluster import LoginInfo
-from cyme.text.urls import CLUSTER_SERVER_NAME, is_address
 
 #: The time that a server has to show the authority, in seconds.
 PROOF_S = 8.0

@@ -9,6 +9,7 @@ from datetime import datetime
 from os import PathLike
 from typing import TYPE_CHECKING, Any, Self, Unpack
 
+from cyme.base.text.words import first_few
 from cyme.client.bundles import failure_text, included, make_bundle, shipment_members, upload
 from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, InvalidRequest, ReleaseFailed, Timeout, Unavailable
@@ -23,7 +24,6 @@ from cyme.client.replies.releases import (
     ShipmentInfo,
     VerdictInfo,
 )
-from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.client.packing import Project

@@ -12,7 +12,7 @@ import tarfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from cyme.runtime import windows
+from cyme.base.runtime import windows
 
 _FIRST_LINE_BYTES_MAX = 256
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from cyme.text.decoding import decoded
+from cyme.base.text.decoding import decoded
 
 
 def workspace_root(project: Path) -> Path:

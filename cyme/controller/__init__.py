@@ -1,6 +1,9 @@
 """The use cases of apps, instances, queues and branches: a class and a file for each noun.
 
-Laws, which also apply to ``reports`` and ``features``:
+``application`` has the settings of the user's application, and the launch of its workers.
+``leaders`` chooses the branch that collects the events of a broker.
+
+Laws, which also apply to the use cases of ``watching`` and ``hosting``:
 
 * A read of records comes from the record store and never waits. A read of anything else, such as
   tasks, vitals or an application's queues, may wait for branches, brokers, workers or a load.

@@ -13,16 +13,23 @@ from typing import TypeVar
 import gevent
 from msgspec import Struct
 
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.last_good import LastGood
-from cyme.application.launch_variables import BROKER_VARIABLE
-from cyme.application.released import as_deployed, wanted_spec
-from cyme.application.settings import SettingInUse, as_reported, doubts, left_to_do, settings_in_use
-from cyme.application.sources import source_of
-from cyme.application.specs import explicit_spec, result_backend_of
+from cyme.base.greenlets.gather import for_all
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.urls import absolute_url, settled
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.last_good import LastGood
+from cyme.controller.application.launch_variables import BROKER_VARIABLE
+from cyme.controller.application.released import as_deployed, wanted_spec
+from cyme.controller.application.settings import (
+    SettingInUse,
+    as_reported,
+    doubts,
+    left_to_do,
+    settings_in_use,
+)
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import explicit_spec, result_backend_of
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import (
     AWAIT_LOAD,
@@ -35,7 +42,6 @@ from cyme.errors import (
     UnusableBroker,
     WorkerStartFailed,
 )
-from cyme.greenlets.gather import for_all
 from cyme.interpreter import homes
 from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource

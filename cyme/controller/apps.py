@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from cyme.base.text.words import listed
 from cyme.controller.applications import Applications
 from cyme.controller.interfaces import ReleaseStarter
 from cyme.controller.proposals import Judge
@@ -23,7 +24,6 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.records import EPOCH_STAMP, App, AppName, Instance, Record, WorkerSpec
 from cyme.peers.remote import remote
-from cyme.text.words import listed
 from cyme.values import replace
 
 APPS_MAX = 10_000

@@ -6,10 +6,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from cyme.application.interfaces import Machine
-from cyme.application.specs import effective_spec
 from cyme.brokers.keys import broker_key
 from cyme.brokers.monitors import BROKERS_MAX
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.specs import effective_spec
 from cyme.controller.embedded import only_on
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import Context, UseCases

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from cyme.application.released import running_app
-from cyme.application.specs import broker_of, explicit_spec
+from cyme.controller.application.released import running_app
+from cyme.controller.application.specs import broker_of, explicit_spec
 from cyme.errors import Conflict
 from cyme.models.application import FindApplication
 from cyme.models.names import is_stand_in

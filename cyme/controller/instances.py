@@ -7,7 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
 
-from cyme.application.released import next_spec
+from cyme.base.greenlets.background_pool import BackgroundPool
+from cyme.controller.application.released import next_spec
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
 from cyme.controller.branches import Branches
@@ -17,7 +18,6 @@ from cyme.controller.results import Written
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, CymeError, DeadlineExceeded, NotOwner, WorkerStartFailed
-from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.names import check_name

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
+from cyme.models.figures.vitals import InstanceVitals
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
-from cyme.monitoring.vitals import InstanceVitals
 
 
 class Supervision(Protocol):

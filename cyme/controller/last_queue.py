@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cyme.base.text.words import does, listed
 from cyme.controller.lookup import Lookup
 from cyme.models.records import Instance
-from cyme.text.words import does, listed
 from cyme.values import replace
 
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from cyme.base.greenlets.background_pool import BackgroundPool
 from cyme.controller.apps import Apps
 from cyme.controller.queues import Queues
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Overloaded
-from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role
 from cyme.models.records import App, Queue, Record
 

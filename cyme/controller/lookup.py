@@ -6,10 +6,13 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
-from cyme.application.derived import Derived
-from cyme.application.released import running_app
-from cyme.application.specs import broker_of, effective_spec, explicit_spec
+from cyme.base.text.words import listed
 from cyme.brokers.keys import Access, shares_queues
+from cyme.controller.application.derived import Derived
+from cyme.controller.application.released import running_app
+from cyme.controller.application.specs import broker_of, effective_spec, explicit_spec
+from cyme.controller.leaders.leader import brokers_in_use
+from cyme.controller.leaders.queue_plan import BrokersAndQueues, queues_by_broker
 from cyme.controller.proposals import queue_missing
 from cyme.errors import Conflict, NotFound, NotOwner, Remedy
 from cyme.models.application import Application, FindApplication
@@ -26,10 +29,7 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.worker_options import suggestion
-from cyme.monitoring.leader import brokers_in_use
-from cyme.monitoring.queue_plan import BrokersAndQueues, queues_by_broker
 from cyme.store.records import RecordStore
-from cyme.text.words import listed
 from cyme.worker_protocol.additions import DISABLED, described
 
 #: Size of the cache of effective specs. Computing one is the main cost of reading an instance.
@@ -218,7 +218,7 @@ class Lookup:
     ) -> tuple[Mapping[Access, Broker], Mapping[str, frozenset[BranchId]]]:
         """Return the brokers of apps and instances (None for all), and the owners on each.
 
-        See ``cyme.monitoring.leader``.
+        See ``cyme.controller.leaders.leader``.
         """
         return brokers_in_use(
             self._records.apps() if apps is None else apps,

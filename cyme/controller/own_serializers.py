@@ -11,11 +11,12 @@ import json
 from functools import partial
 from typing import Final
 
-from cyme.application.sources import source_of
-from cyme.application.specs import broker_of
+from cyme.base.greenlets.detached import DetachedCalls
 from cyme.brokers.connection.serializers import Decode, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import broker_of
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import (
@@ -26,7 +27,6 @@ from cyme.errors import (
     NotSupported,
     still_loading,
 )
-from cyme.greenlets.detached import DetachedCalls
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import App, Broker, Instance
 from cyme.peers.remote import remote

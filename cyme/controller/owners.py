@@ -8,14 +8,14 @@ from typing import TypeVar
 
 import gevent
 
+from cyme.base.greenlets.background_pool import BackgroundPool
+from cyme.base.greenlets.deadlines import Deadlines
+from cyme.base.text.words import listed
 from cyme.controller.results import Written
 from cyme.errors import Conflict, CymeError, NotOwner
-from cyme.greenlets.background_pool import BackgroundPool
-from cyme.greenlets.deadlines import Deadlines
 from cyme.models.records import BranchId, Instance, Record
 from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
-from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from msgspec import Struct
 
-from cyme.application.specs import effective_spec, explicit_spec, settings_in
+from cyme.controller.application.specs import effective_spec, explicit_spec, settings_in
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.models import bundles
 from cyme.models.access import Caller, Role, require

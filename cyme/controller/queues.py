@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
+from cyme.base.text.words import listed
 from cyme.controller.applications import Applications
 from cyme.controller.last_queue import event_note, fallback_text
 from cyme.controller.proposals import Judge
@@ -17,7 +18,6 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, AppName, Instance, Policy, Queue, QueueName, Record
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, mark_of, mark_record
-from cyme.text.words import listed
 from cyme.values import replace
 
 QUEUES_PER_APP_MAX = 10_000

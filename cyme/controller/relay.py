@@ -14,28 +14,28 @@ from typing import Any, Final
 from gevent.pool import Pool
 from msgspec import Struct
 
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.launch_options import OWN_APP
-from cyme.application.sources import source_of
+from cyme.base.clock import Clock
+from cyme.base.greenlets.detached import DetachedCalls
+from cyme.base.greenlets.gather import for_all
+from cyme.base.runtime.timers import timer_s
+from cyme.base.text.decoding import storable
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.connection.connections import note_if_refused
 from cyme.brokers.keys import channel_name
 from cyme.brokers.relay import BrokerClients, BrokerLate, Command, LocalChannels
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.launch_options import OWN_APP
+from cyme.controller.application.sources import source_of
 from cyme.controller.applications import OWN_PYTHON
 from cyme.controller.lookup import Lookup
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, NotFound
-from cyme.greenlets.detached import DetachedCalls
-from cyme.greenlets.gather import for_all
-from cyme.models.clock import Clock
 from cyme.models.latest import Latest
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
 from cyme.store.records import RecordStore
-from cyme.text.decoding import storable
 from cyme.values import replace
 from cyme.worker_protocol.local_channel import FILE_BYTES_MAX
 

@@ -18,9 +18,9 @@ from typing import Final, Generic, TypeVar
 import msgspec
 from gevent.lock import RLock
 
+from cyme.base.greenlets.gather import Results
+from cyme.base.greenlets.threads import in_thread
 from cyme.errors import CymeError, Unavailable
-from cyme.greenlets.gather import Results
-from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.store.files import replace_file

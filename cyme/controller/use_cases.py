@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.deadlines import Deadlines
 from cyme.brokers.keys import NamespaceOf
 from cyme.controller.embedded import EmbeddedApps
+from cyme.controller.leaders.event_leaders import EventLeaders
 from cyme.controller.lookup import Lookup
 from cyme.controller.owners import Owners
 from cyme.controller.writes import Writes
 from cyme.errors import Unavailable
-from cyme.events.log import Journal
-from cyme.greenlets.deadlines import Deadlines
 from cyme.models.application import FindApplication
-from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import Broker
-from cyme.monitoring.event_leaders import EventLeaders
 from cyme.peers.peers import Peers
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cyme.application.specs import pool_of
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.specs import pool_of
 from cyme.controller.instances import Instances
 from cyme.controller.interfaces import Supervision
 from cyme.controller.results import Written

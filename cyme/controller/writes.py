@@ -6,15 +6,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeVar
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.deadlines import Deadlines
 from cyme.controller.results import MUST_BE_NEW
 from cyme.errors import PreconditionFailed
-from cyme.events.log import Journal
-from cyme.greenlets.deadlines import Deadlines
 from cyme.models import changes
 from cyme.models.access import Caller
-from cyme.models.clock import Clock
 from cyme.models.policies import content_of
 from cyme.models.records import App, Instance, Policy, Queue, Record, Release, Schedule
+from cyme.store.journal.log import Journal
 from cyme.store.locks import Locks
 from cyme.store.records import RecordStore
 

@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote, unquote
 
+from cyme.base.greenlets.threads import in_thread
 from cyme.errors import WorkerStartFailed
-from cyme.greenlets.threads import in_thread
 from cyme.interpreter import app_users, as_user
 from cyme.models import bundles
 from cyme.models.records import WorkerSpec, env_map

@@ -8,8 +8,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from cyme.base.text.urls import is_loopback, parts_of
 from cyme.models.records import BranchId
-from cyme.text.urls import is_loopback, parts_of
 
 #: Default maximum number of instances on one branch.
 INSTANCES_MAX = 1000

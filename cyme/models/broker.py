@@ -10,8 +10,8 @@ from functools import lru_cache
 from importlib.util import find_spec
 from urllib.parse import parse_qsl, quote, unquote
 
+from cyme.base.text.urls import masked, parts_of, password_in
 from cyme.errors import NotSupported
-from cyme.text.urls import masked, parts_of, password_in
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

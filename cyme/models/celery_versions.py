@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from cyme.text.words import does
+from cyme.base.text.words import does
 
 #: It covers the later patch releases of that version. A test compares it with the lock.
 NEWEST_TESTED: Final = (5, 7)

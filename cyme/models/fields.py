@@ -14,8 +14,8 @@ from enum import StrEnum
 from functools import cache
 from typing import Any
 
+from cyme.base.text.sizes import SIZE_BYTES_MAX
 from cyme.models.access import Role
-from cyme.text.sizes import SIZE_BYTES_MAX
 
 TEXT_CHARS_MAX = 8192
 URL_CHARS_MAX = 2048

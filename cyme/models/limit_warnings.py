@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from cyme.base.text.words import does, first_few
 from cyme.models.limits import TaskLimit
 from cyme.models.running_workers import NAMED_MAX, RunningWorker, why_unlimited
-from cyme.text.words import does, first_few
 from cyme.worker_protocol.additions import LIMITS_ADDITION, RULES_ADDITION
 
 _WITHOUT_PERMISSION = {

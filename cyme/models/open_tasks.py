@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from cyme.text.arguments import Unmasked
+from cyme.base.text.arguments import Unmasked
 
 
 class OpenTask(Struct, frozen=True, gc=False):

@@ -11,9 +11,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from cyme.base.text.words import first_few
 from cyme.models.application import Application
 from cyme.models.records import WorkerSpec
-from cyme.text.words import first_few
 
 #: A reason names at most this many lifecycle hooks.
 HOOKS_NAMED_MAX = 3

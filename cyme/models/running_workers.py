@@ -9,12 +9,12 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct, field
 
+from cyme.base.text.words import counted, first_few
 from cyme.models.groups import LAST_WORKERS_MAX, Group, sorted_queues
 from cyme.models.inspection import HeldTask, OwnCount
 from cyme.models.names import WATCHED_APP
 from cyme.models.pools import pool_named
 from cyme.models.task_events import REFUSALS
-from cyme.text.words import counted, first_few
 from cyme.values import replace
 from cyme.worker_protocol.additions import LIMITS_ADDITION, PAUSE_ADDITION, RULES_ADDITION
 

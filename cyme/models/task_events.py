@@ -16,9 +16,9 @@ from urllib.parse import urlsplit, urlunsplit
 
 from msgspec import Struct, structs
 
+from cyme.base.text.arguments import Masked, Unmasked
+from cyme.base.text.values import values_under
 from cyme.models.names import worker_id_of
-from cyme.text.arguments import Masked, Unmasked
-from cyme.text.values import values_under
 from cyme.worker_protocol.sessions.returns import REBOOTED, SILENT
 
 UUID_CHARS_MAX = 255
@@ -98,7 +98,7 @@ RETRIED: Final = TaskEventKind.RETRIED
 LOST: Final = TaskEventKind.LOST
 UNKNOWN: Final = TaskEventKind.UNKNOWN
 
-#: Events that the task's worker does not send. A branch infers them (``cyme.features.settling``).
+#: Events that the task's worker does not send. A branch infers them (``cyme.watching.settling``).
 #: Another worker may report ``requeued``, with the reason of the return.
 CONCLUDED: Final = frozenset({LOST, TaskEventKind.REQUEUED, UNKNOWN})
 
@@ -244,7 +244,7 @@ class WorkerEvent(Struct, frozen=True):
 class SentTask(Struct, frozen=True, kw_only=True):
     """A task that a branch has sent. Workers report nothing about it until one receives it."""
 
-    broker: str  # the key of its broker, from ``cyme.monitoring.leader``
+    broker: str  # the key of its broker, from ``cyme.controller.leaders.leader``
     uuid: str
     name: str
     app: str

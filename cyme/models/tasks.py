@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from cyme.text.arguments import Unmasked
+from cyme.base.text.arguments import Unmasked
 from cyme.values import repr_without
 
 #: The header with the time at which a queued URL's message was sent, in seconds since 1970 UTC. It

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from cyme.base.text.masking import secrets_of
 from cyme.errors import InvalidRequest
 from cyme.models.access import Role
 from cyme.models.broker import Broker
@@ -18,7 +19,6 @@ from cyme.models.pools import POOLS
 from cyme.models.unknown import UnknownFields, unknown_fields
 from cyme.models.variables import ALL_VARIABLES, merged_env
 from cyme.models.worker_options import read_arguments
-from cyme.text.masking import secrets_of
 from cyme.worker_protocol.additions import ADDITIONS, EARLIER_ADDITIONS
 
 #: Names and values, sorted.

@@ -14,8 +14,8 @@ from typing import Final
 
 from gevent.pool import Pool
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.errors import CymeError
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 

@@ -15,8 +15,8 @@ from typing import Final, TypeVar, cast
 
 from gevent import GreenletExit
 
+from cyme.base.greenlets.gather import Results, for_all
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, OwnerUnreachable, Unavailable
-from cyme.greenlets.gather import Results, for_all
 from cyme.models.branches import ABSENT, BranchInfo, BranchState, is_before
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId

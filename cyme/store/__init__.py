@@ -1,1 +1,1 @@
-"""Records: durable first, then in memory."""
+"""Records: durable first, then in memory. ``journal`` has the events of the branch."""

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from cyme.runtime.windows import IS_WINDOWS, NO_FOLLOW
+from cyme.base.runtime.windows import IS_WINDOWS, NO_FOLLOW
 
 
 def usual_state_dir(environ: Mapping[str, str]) -> Path | None:

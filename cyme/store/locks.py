@@ -11,8 +11,8 @@ from contextlib import contextmanager
 
 from gevent.event import Event
 
+from cyme.base.clock import Clock
 from cyme.errors import DeadlineExceeded, Overloaded
-from cyme.models.clock import Clock
 
 #: Keys that may be locked at the same time.
 KEYS_MAX = 10_000

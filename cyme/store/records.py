@@ -17,9 +17,9 @@ import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.errors import DeadlineExceeded, InvalidRequest, TooLarge
-from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.clock import Clock
 from cyme.models.records import (
     EPOCH_STAMP,
     App,

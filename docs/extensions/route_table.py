@@ -13,7 +13,7 @@ from wording import marked_up
 from cyme.api.app import routes
 from cyme.api.operations import Operation, Route
 from cyme.api.parameters import Parameters
-from cyme.service.service import Service
+from cyme.api.service.service import Service
 
 if TYPE_CHECKING:
     from docutils import nodes

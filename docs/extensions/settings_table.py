@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from sphinx.util.docutils import SphinxDirective
 from wording import marked_up
 
-from cyme.settings.rows import Setting, SettingsSection
-from cyme.settings.table import TABLE
+from cyme.branch.settings.rows import Setting, SettingsSection
+from cyme.branch.settings.table import TABLE
 
 if TYPE_CHECKING:
     from docutils import nodes

@@ -7,8 +7,8 @@ from gevent.event import Event
 from cyme.brokers import monitors
 from cyme.brokers.monitor import ATTEMPTS, FULL_FOR_S, RETRY_S_MAX, BrokerMonitor, PolledNodes
 from cyme.errors import DeadlineExceeded, Overloaded, still_loading
-from cyme.events.log import Journal
 from cyme.models.records import Broker
+from cyme.store.journal.log import Journal
 from tests.adapters.redis import REDIS
 from tests.support import FakeControls, FakeWorkers
 

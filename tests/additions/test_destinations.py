@@ -14,7 +14,7 @@ from kombu.common import Broadcast
 
 from cyme.inside.worker import destinations
 from cyme.inside.worker.hooks import Hooks, Points
-from cyme.monitoring.task_stats import TaskLedger
+from cyme.watching.ledger.task_stats import TaskLedger
 from cyme.worker_protocol import local_channel
 from tests.support.events import events_in
 

@@ -6,8 +6,8 @@ from unittest.mock import NonCallableMock
 import pytest
 from falcon import testing
 
+from cyme.api.http.peers import PEER, Peer
 from cyme.branch.offline.stand_ins import NoApplications
-from cyme.http.peers import PEER, Peer
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker

@@ -3,8 +3,8 @@
 from contextlib import contextmanager
 from pathlib import Path
 
-from cyme.http.connection import Timeouts
-from cyme.http.server import HttpServer
+from cyme.api.http.connection import Timeouts
+from cyme.api.http.server import HttpServer
 from tests.api.wire import RawClient
 
 SHORT = Timeouts(idle_s=0.2, head_s=0.2, body_s=0.2, send_s=0.2, linger_s=0.1)

@@ -3,8 +3,8 @@
 import pytest
 
 from cyme import Client
+from cyme.api.http.prefix import under_prefix
 from cyme.client import task_methods
-from cyme.http.prefix import under_prefix
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from tests.api import echo
 from tests.api.branch import client_of

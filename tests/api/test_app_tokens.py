@@ -10,7 +10,7 @@ from cyme.api.streaming import rows
 from cyme.errors import Unavailable
 from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.periods import together
+from cyme.watching.history.period_figures import together
 from tests.api.branch import ADMIN, OPERATOR, TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.api.streams import serving

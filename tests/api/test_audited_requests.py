@@ -4,7 +4,7 @@ import pytest
 
 from cyme.api.access.policy import AccessPolicy
 from cyme.api.sessions import Sessions
-from cyme.features.audit.rules import LOCAL_CHANGES, STRANGERS
+from cyme.watching.audit.rules import LOCAL_CHANGES, STRANGERS
 from tests.api.branch import ADMIN, OPERATOR, TOKENS, VIEWER
 from tests.api.test_access import basic
 from tests.api.test_users import LOGINS, api

@@ -4,10 +4,10 @@ import pytest
 
 from cyme.errors import OwnerUnreachable
 from cyme.models.branches import BranchState, BranchVitals
+from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.placement import Resources
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.values import replace
 from tests.support import WALL_S
 

@@ -5,9 +5,9 @@ from contextlib import contextmanager
 import gevent
 import pytest
 
-from cyme.http import connection as connections
-from cyme.http.connection import Body, Connection, Timeouts
-from cyme.http.problems import Refusal
+from cyme.api.http import connection as connections
+from cyme.api.http.connection import Body, Connection, Timeouts
+from cyme.api.http.problems import Refusal
 from tests.api.echo import echo, serving
 from tests.api.wire import RawClient
 

@@ -4,7 +4,7 @@ import random
 
 import gevent
 
-from cyme.greenlets import cooperation
+from cyme.base.greenlets import cooperation
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 

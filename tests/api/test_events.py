@@ -11,14 +11,14 @@ import pytest
 from falcon import testing
 
 from cyme.api.auth import still_welcome
+from cyme.api.http import stream_client
+from cyme.api.http.server import ConnectionLimits, tls_context
 from cyme.api.operations import ApiRequest
 from cyme.api.streaming import broadcaster, frames, rows
 from cyme.api.streaming.broadcaster import Broadcaster, StreamLimits, StreamListener
-from cyme.events.event import Cursor, Event, EventFilter
-from cyme.events.subscription import Arrival
-from cyme.http import stream_client
-from cyme.http.server import ConnectionLimits, tls_context
 from cyme.models.access import Caller, Clearance, Role
+from cyme.store.journal.event import Cursor, Event, EventFilter
+from cyme.store.journal.subscription import Arrival
 from tests.api.branch import BRANCH_ID, OPERATOR, TOKENS, VIEWER
 from tests.api.streams import Follower, record, serving
 from tests.api.wire import RawClient

@@ -1,7 +1,7 @@
 import uuid
 
-from cyme.application.launch import launch_of
-from cyme.application.specs import WorkerDefaults
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.specs import WorkerDefaults
 from cyme.models.workers import RunningTasks
 from tests.api.branch import OPERATOR, VIEWER
 from tests.waiting import eventually

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cyme.features.logs import use_cases as logs
 from cyme.models.access import Caller, Role
+from cyme.watching.logs import use_cases as logs
 from tests.api.branch import TOKENS
 from tests.api.wire import RawClient
 from tests.doubles import spy

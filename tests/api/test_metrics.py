@@ -10,18 +10,18 @@ from prometheus_client.parser import text_string_to_metric_families
 from cyme.api.metering import collector
 from cyme.api.metering.dashboard import PANELS
 from cyme.api.metering.table import METRICS, MetricKind
+from cyme.base.greenlets import cooperation
 from cyme.brokers.measures import BrokerMeasures
-from cyme.greenlets import cooperation
 from cyme.models.access import Caller, Role
+from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind, Usage, WorkerEvent
-from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures, ScheduleMeasures
-from cyme.monitoring.task_metrics import QUEUE_NAME_WAIT_S
-from cyme.monitoring.task_stats import TaskLedger
-from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.values import replace
+from cyme.watching.ledger.task_metrics import QUEUE_NAME_WAIT_S
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.vitals.measures import BranchMeasures, DatabaseMeasures, ScheduleMeasures
 from tests.api.branch import TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.controller.house import service_of

@@ -4,11 +4,11 @@ from itertools import count
 
 import pytest
 
-from cyme.features.releases.writer import KEPT_MAX
+from cyme.base.text.urls import MASK
 from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.text.urls import MASK
 from cyme.values import replace
+from cyme.watching.releases.writer import KEPT_MAX
 from tests.api.branch import ADMIN, OPERATOR, VIEWER, client_of
 from tests.api.routing import quick_app
 from tests.rules.releases.test_attached import GOOD
@@ -45,7 +45,7 @@ class Shop:
 def shop(branch, monkeypatch):
     # On a busy machine, the check and the diagnosis would otherwise need several steps.
     monkeypatch.setattr("cyme.hosting.deploys.checks.QUICK_CHECK_S", 5.0)
-    monkeypatch.setattr("cyme.features.releases.inquiries.QUICK_S", 5.0)
+    monkeypatch.setattr("cyme.watching.releases.inquiries.QUICK_S", 5.0)
     return Shop(branch)
 
 

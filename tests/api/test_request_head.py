@@ -2,8 +2,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.http.problems import Refusal
-from cyme.http.request_head import (
+from cyme.api.http.problems import Refusal
+from cyme.api.http.request_head import (
     FIELDS_MAX,
     HEAD_BYTES_MAX,
     REQUEST_LINE_BYTES_MAX,

@@ -5,8 +5,8 @@ from urllib.parse import quote
 import pytest
 
 from cyme import errors
+from cyme.api.http.problems import Refusal, StillWaiting, problem_of
 from cyme.errors import StorageUnavailable
-from cyme.http.problems import Refusal, StillWaiting, problem_of
 from cyme.models.application import Application, Declaration
 from cyme.models.status import InstanceState
 from tests.api.branch import ADMIN
@@ -93,7 +93,7 @@ def test_a_body_that_is_too_long_is_refused_unread(client):
 
 def every_error(error):
     """Return the errors that a branch can meet; the client and the command have their own."""
-    elsewhere = ("cyme.cli.", "cyme.client.", "cyme.importing.")
+    elsewhere = ("cyme.cli.", "cyme.client.", "cyme.cli.importing.")
     deeper = [each for sub in error.__subclasses__() for each in every_error(sub)]
     return [each for each in (error, *deeper) if not each.__module__.startswith(elsewhere)]
 

@@ -1,9 +1,9 @@
 import pytest
 
-from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.observations import observed
 from cyme.values import replace
+from cyme.watching.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.observations import observed
 
 
 @pytest.fixture(autouse=True)

@@ -4,11 +4,11 @@ import pytest
 
 from cyme.api.streaming import rows
 from cyme.api.workers import stats_shown, worker_changes
+from cyme.base.text.urls import masked
 from cyme.models.access import Clearance
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.models.worker_spec import WorkerSpec
-from cyme.text.urls import masked
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 MASK = "********"

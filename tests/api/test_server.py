@@ -11,11 +11,11 @@ from pathlib import Path
 import gevent
 import pytest
 
+from cyme.api.http import server as servers
+from cyme.api.http.connection import CHUNKS_MAX, Timeouts
+from cyme.api.http.requests import MUST_END
+from cyme.api.http.server import ConnectionLimits, HttpServer, listen, listen_at_path, tls_context
 from cyme.errors import AddressUnavailable, SettingsError
-from cyme.http import server as servers
-from cyme.http.connection import CHUNKS_MAX, Timeouts
-from cyme.http.requests import MUST_END
-from cyme.http.server import ConnectionLimits, HttpServer, listen, listen_at_path, tls_context
 from tests.api.echo import ANYWHERE, SHORT, at_work, echo, open_files, serving
 from tests.api.wire import RawClient, vanish
 from tests.certificates import self_signed
@@ -132,7 +132,7 @@ def test_an_application_that_breaks_is_answered_and_logged(caplog):
 
 def test_the_access_log_has_no_query_and_no_queued_url(branch, api, caplog):
     branch.client.put("/foo/queues/q/")
-    with caplog.at_level(logging.DEBUG, logger="cyme.http"):
+    with caplog.at_level(logging.DEBUG, logger="cyme.api.http"):
         api.request("PUT /bar/?hostname=h&password=s3cret HTTP/1.1")
         for path in (
             "/foo/queue/q/http://u:s3cret@m/",

@@ -5,9 +5,9 @@ import socket
 import gevent
 import pytest
 
+from cyme.api.http import stream_client
+from cyme.api.http.stream_client import STALLED_S_MAX, StreamClient
 from cyme.api.streaming.frames import dropped_frame
-from cyme.http import stream_client
-from cyme.http.stream_client import STALLED_S_MAX, StreamClient
 from tests.support import FakeClock
 from tests.waiting import eventually
 

@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
+from cyme.watching.history.chart_figures import ChartFilter, ChartPoint, NameFigures
 
 
 @pytest.fixture(autouse=True)

@@ -9,8 +9,8 @@ from cyme.models.access import Caller, Role
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
 from tests.api.branch import ADMIN, OPERATOR, SUPPORT, TOKENS, VIEWER
 from tests.api.wire import RawClient
 from tests.doubles import stub

@@ -7,7 +7,7 @@ import pytest
 
 from benchmarks.load import flood, loading
 from benchmarks.run import BenchmarkFailed
-from cyme.http.server import HttpServer
+from cyme.api.http.server import HttpServer
 from tests.api.branch import FakeBranch
 from tests.waiting import eventually
 

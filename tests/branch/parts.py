@@ -7,8 +7,8 @@ from cyme.branch.base import Base
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.default_broker import DefaultBroker
 from cyme.branch.registry import RunningBranch, register, start_token
+from cyme.branch.settings import Settings
 from cyme.models.records import Broker
-from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from tests.branch.running import NO_BROKER
 from tests.doubles import double

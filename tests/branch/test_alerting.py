@@ -3,8 +3,8 @@ import os
 import pytest
 
 from cyme.branch.alerting import alert_secret, sender_of, thresholds_of
+from cyme.branch.settings import Settings
 from cyme.errors import SettingsError
-from cyme.settings import Settings
 
 SECRET = b"0123456789abcdef"
 

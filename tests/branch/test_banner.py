@@ -5,7 +5,7 @@ import pytest
 
 from cyme.branch.banner import BranchFacts, banner, commands_for, facts_of
 from cyme.branch.registry import RunningBranch
-from cyme.settings import Loaded
+from cyme.branch.settings import Loaded
 from tests.branch.parts import base_in
 
 URL = "http://127.0.0.1:8001"

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from cyme.api.http import server
 from cyme.branch import binding
 from cyme.branch.binding import bind, is_loopback, tls_of, url_of
+from cyme.branch.settings import Address, Settings
 from cyme.errors import AddressUnavailable, SettingsError
-from cyme.http import server
-from cyme.settings import Address, Settings
 
 
 def bound(host, *, insecure=False):

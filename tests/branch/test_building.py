@@ -4,17 +4,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from cyme.application.loader import ApplicationLoader
+from cyme.api.service.service import Service
 from cyme.branch import base, default_broker, loops, service_parts, watched, wiring
 from cyme.branch.access import AnyLimitReader
 from cyme.branch.directory import BranchDirectory
+from cyme.branch.settings import Loaded, Settings
 from cyme.branch.shutdown_stack import ShutdownStack
+from cyme.controller.application.loader import ApplicationLoader
 from cyme.errors import BrokerRefused, DuplicateBranch, SettingsError
 from cyme.models.application import Application
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
-from cyme.service.service import Service
-from cyme.settings import Loaded, Settings
 from cyme.values import replace
 from tests.branch.parts import announce, base_in
 from tests.branch.running import NO_BROKER

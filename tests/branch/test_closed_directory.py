@@ -10,14 +10,14 @@ from cyme.branch.in_process import InProcess
 from cyme.branch.offline import open_directory
 from cyme.branch.offline.stand_ins import OfflineSupervisor
 from cyme.branch.offline_tokens import DirectoryTokens
+from cyme.branch.settings import Settings
 from cyme.branch.tokens import TokenFile
 from cyme.client import Client, NotSupported
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable, TooLarge
-from cyme.features.tokens import rules
 from cyme.hosting.supervisor.celery_multi.workers import CeleryMulti
 from cyme.models.access import Role
-from cyme.settings import Settings
 from cyme.values import replace
+from cyme.watching.tokens import rules
 from tests.accounts import SHOP, Accounts
 from tests.api.branch import made_branch  # noqa: F401 - the fixture "branch"
 from tests.branch.parts import announce

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import cyme
-from cyme.settings import TABLE
+from cyme.branch.settings import TABLE
 from tests.branch.running import NO_BROKER, environment, refused, run
 from tests.waiting import millisecond
 

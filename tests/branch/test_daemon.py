@@ -100,7 +100,7 @@ def test_a_directory_that_is_closed_to_the_user_holds_no_settings(home):
         home,
         f"os.chdir({str(home)!r})\n"
         f"daemon.become({NOBODY}, None)\n"
-        "from cyme.settings import read_settings\n"
+        "from cyme.branch.settings import read_settings\n"
         "print(read_settings({}, None).file)\n",
     )
     assert output == "None"

@@ -4,10 +4,10 @@ import pytest
 
 from cyme.branch import default_broker
 from cyme.branch.default_broker import LAST_RESORT, EmbeddedBrokerMonitor, choose, follow
+from cyme.branch.settings import Loaded, Settings
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.errors import EmbeddedBrokerFailed
 from cyme.models.records import BranchId, Broker
-from cyme.settings import Loaded, Settings
 from cyme.store.records import RecordStore
 from cyme.values import replace
 from tests.rules import records

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from cyme.application.loader import ApplicationLoader
 from cyme.branch.base import open_base
 from cyme.branch.directory import LOCK_FILE, WATCH_FILE
 from cyme.branch.history.search import find_history
+from cyme.branch.settings import read_settings
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import watched_parameters
+from cyme.controller.application.loader import ApplicationLoader
 from cyme.errors import SettingsError, WorkerStartFailed
 from cyme.models.changes import spec_with
 from cyme.models.records import App, WorkerSpec
-from cyme.settings import read_settings
 from cyme.values import replace
 from tests.cli.conftest import Cli
 

@@ -6,9 +6,9 @@ import pytest
 
 from cyme.branch.base import open_tokens
 from cyme.branch.http_access import access_policy, check_access, given_admin_token, with_app_tokens
+from cyme.branch.settings import describe, load
 from cyme.errors import SettingsError
 from cyme.models.access import Caller, Role
-from cyme.settings import describe, load
 
 TOKEN = "hush-0123456789abcdef-0123456789abcdef"
 

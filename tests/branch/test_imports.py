@@ -56,7 +56,7 @@ def test_the_modules_of_a_branch_import_cyme_at_their_top(home):
 def test_the_watching_half_loads_neither_the_hosting_half_nor_its_libraries(home):
     code = "import sys, cyme.branch.serve, cyme.branch.fleet_start; print(*sys.modules)"
     names = subprocess.check_output([sys.executable, "-c", code], env=environment(home), text=True)
-    hosting = {"cyme.hosting", "cyme.service.hosting", "cyme.branch.hosting", "zmq"}
+    hosting = {"cyme.hosting", "cyme.api.service.hosting", "cyme.branch.hosting", "zmq"}
 
     assert "cyme.branch.watching_half" in names.split()
     assert not hosting & set(names.split())

@@ -9,9 +9,9 @@ import pytest
 from cyme.branch import daemon, logs, serve
 from cyme.branch.banner import BranchFacts
 from cyme.branch.registry import RunningBranch
+from cyme.branch.settings import Loaded, Settings
 from cyme.branch.signals import Signals
 from cyme.errors import DirectoryLocked, SettingsError
-from cyme.settings import Loaded, Settings
 from tests.branch.parts import Screen
 from tests.doubles import double, recorder
 

@@ -8,9 +8,9 @@ import pytest
 
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.lone_watch import records_need_hosting, settings_need_hosting
+from cyme.branch.settings import Settings, read_settings
 from cyme.client import Client
 from cyme.errors import Conflict, Unavailable
-from cyme.settings import Settings, read_settings
 from cyme.store.records import RecordStore
 from cyme.values import replace
 from cyme.version import __version__
@@ -116,7 +116,7 @@ def test_after_an_upgrade_it_asks_for_a_restart_and_goes_on_watching(program, wa
     installed.parent.mkdir()
     installed.write_text(f'__version__ = "{__version__}"')
     client = watch(
-        "import pathlib, cyme.runtime.build as build\n"
+        "import pathlib, cyme.base.runtime.build as build\n"
         f"build._PACKAGE = pathlib.Path({str(installed.parent)!r})"
     )
     installed.write_text('__version__ = "99.0.0"')

@@ -7,12 +7,12 @@ import pytest
 
 from cyme.branch.hosting.setup.wiping import current_secrets
 from cyme.branch.http_access import given_admin_token
+from cyme.branch.settings import load
 from cyme.branch.tokens import TokenFile
 from cyme.client.calls import Calls
 from cyme.errors import Conflict, SettingsError
 from cyme.hosting.cluster.secret import make_secret, read_secret
 from cyme.models.access import Role
-from cyme.settings import load
 from cyme.store.files import is_writable, lock_file, replace_file
 from tests.accounts import BLOG, SHOP, mode_of
 from tests.controller.house import made_house  # noqa: F401 - the fixture "house"

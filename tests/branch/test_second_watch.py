@@ -8,9 +8,9 @@ from cyme.api.flower.tasks import FlowerTasksResource
 from cyme.branch import second_watch
 from cyme.branch.directory import MUTES_FILE, BranchDirectory
 from cyme.branch.second_watch import SecondWatch, may_wait
+from cyme.branch.settings import Loaded, Settings
 from cyme.client import Client, ClientError
 from cyme.errors import DirectoryLocked
-from cyme.settings import Loaded, Settings
 from cyme.values import replace
 from tests.branch.running import Program, start_refused
 from tests.waiting import eventually

@@ -6,18 +6,18 @@ from cyme.branch import fleet_start
 from cyme.branch.directory import LAST_FLEET_FILE
 from cyme.branch.fleet_file import FleetFile
 from cyme.branch.fleet_start import FleetStart
+from cyme.branch.settings import Settings
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import watched_parameters
 from cyme.errors import BrokerRefused, BrokerUnavailable, SettingsError, StartupError
-from cyme.settings import Settings
 from cyme.values import replace
 from tests.api.branch import ADMIN, FakeBranch
 from tests.api.routing import quick_app
 from tests.controller.house import OPERATOR, service_of
 from tests.doubles import recorder
-from tests.features.limits.test_limits import Reader
-from tests.features.test_mirroring import Store, settle
 from tests.waiting import eventually
+from tests.watching.limits.test_limits import Reader
+from tests.watching.test_mirroring import Store, settle
 
 CALL = {"caller": OPERATOR, "timeout_s": 5.0}
 URL = "redis://127.0.0.1:1/0"

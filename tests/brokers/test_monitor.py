@@ -13,8 +13,8 @@ from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.monitor import RETRY_S_MAX
 from cyme.brokers.monitors import BROKERS_MAX, IDLE_CLOSE_S, REPLACED_CLOSE_S, Brokers
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, FailureKind, Overloaded
-from cyme.events.log import Journal
 from cyme.models.records import Broker
+from cyme.store.journal.log import Journal
 from cyme.values import replace
 from tests.hosting.supervisor.world import BROKER, INTERVAL_S, OTHER_BROKER, World
 from tests.support import FakeClock, FakeControls, FakeWorkers

@@ -8,9 +8,9 @@ from playwright.sync_api import expect
 
 from cyme.api.diagnosis import DiagnosisReply, FindingReply
 from cyme.api.replies import encode, reply
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.models.alerts import Alert
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.watching.diagnosis.rules.findings import Diagnosis
 from tests.browser.conftest import wait_live
 from tests.rules.diagnosis.from_alerts import findings_behind
 from tests.system.branches import Branch

@@ -16,14 +16,14 @@ import pytest
 from playwright.sync_api import expect
 
 from cyme.client import Client
-from cyme.monitoring.vitals import QueueVitals
+from cyme.models.figures.vitals import QueueVitals
 from tests.alert_targets import alert_target
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, told
 from tests.browser.chromium import barriers, overflow_px, transferred
 from tests.browser.conftest import wait_live
-from tests.monitoring.history.tasks import task, writer
 from tests.system.clusters import know_each_other, together
 from tests.waiting import eventually
+from tests.watching.history.tasks import task, writer
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(240)]
 

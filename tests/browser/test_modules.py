@@ -2,8 +2,8 @@
 
 import pytest
 
+from cyme.base.text.sizes import bytes_in, size_text
 from cyme.models.worker_options import OPTIONS, OptionKind, read_arguments, without_beat
-from cyme.text.sizes import bytes_in, size_text
 from tests.browser.conftest import opening
 
 PLAIN = {

@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from cyme.features.diagnosis.rules.remedies import RemedyAction
+from cyme.watching.diagnosis.rules.remedies import RemedyAction
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press, queue_urls, told
 from tests.browser.chromium import barriers
 from tests.browser.test_findings import HANGS

@@ -8,9 +8,9 @@ from uuid import UUID
 
 from cyme.branch.directory import DATABASE_FILE
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
-from cyme.monitoring.performance.runs import FIRST_CODE, Run, Series
 from cyme.store.database.store import Database
-from tests.monitoring.history.tasks import task, writer
+from cyme.watching.performance.runs import FIRST_CODE, Run, Series
+from tests.watching.history.tasks import task, writer
 
 HOUR_S = 3600
 WEEK_H = 168

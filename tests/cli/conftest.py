@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from cyme.api.http.server import HttpServer
 from cyme.cli import waiting
 from cyme.cli.root import run
-from cyme.http.server import HttpServer
 from cyme.models.status import InstanceState, InstanceStatus
 from tests.api.branch import BRANCH_ID, OPERATOR, FakeBranch
 from tests.support import FakeClock

@@ -9,9 +9,9 @@ from cyme.cli.exits import Exit
 from cyme.client import Client, task_methods
 from cyme.client.errors import Unavailable
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.listing.merging import Matches
 from cyme.peers.late_branches import late_branches
+from cyme.watching.listing.filters import TaskFilter
+from cyme.watching.listing.merging import Matches
 from tests.client.cluster import transport
 from tests.support import WALL_S
 
@@ -22,7 +22,7 @@ IDS = [f"t{number}" for number in reversed(range(6))]
 def history(branch, url, monkeypatch):
     """Six running tasks, in pages of two."""
     monkeypatch.setattr(task_methods, "TASKS_IN_A_PAGE_MAX", 2)
-    monkeypatch.setattr("cyme.features.tasks.use_cases.FOUND_AT_A_TIME", 2)
+    monkeypatch.setattr("cyme.watching.tasks.use_cases.FOUND_AT_A_TIME", 2)
     branch.client.put("/foo/instances/w1/?branch=branch1")
     for age_s, uuid in enumerate(IDS, start=1):
         hear(branch, TaskEventKind.STARTED, uuid, WALL_S - age_s)

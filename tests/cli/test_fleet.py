@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cyme.application.released import wanted_spec
 from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
+from cyme.controller.application.released import wanted_spec
 from cyme.errors import Conflict, Remedy, StorageFull
 from cyme.models.releases import RolloutOptions
 from tests.api.branch import ADMIN

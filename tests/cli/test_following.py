@@ -17,9 +17,9 @@ from cyme.cli.exits import Exit
 from cyme.cli.session import CommandSession
 from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, NotFound
-from cyme.features.logs import use_cases as logs
 from cyme.models.branches import BranchState
-from cyme.monitoring.vitals import QueueVitals
+from cyme.models.figures.vitals import QueueVitals
+from cyme.watching.logs import use_cases as logs
 from tests.waiting import eventually
 
 FIRST, SECOND = Source("shop", "w1"), Source("shop", "a-longer-name")

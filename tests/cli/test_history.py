@@ -5,8 +5,8 @@ import os
 
 import pytest
 
+from cyme.base.formats.backup_format import Member, read_backup
 from cyme.errors import OwnerUnreachable, Unavailable
-from cyme.formats.backup_format import Member, read_backup
 from tests.doubles import stub
 
 

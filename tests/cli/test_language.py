@@ -16,7 +16,7 @@ from cyme.models.branches import BranchState
 from cyme.models.requests.adoptions import AdoptionState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import EarlierWorker, Process
-from cyme.monitoring.performance.ranking import TaskName
+from cyme.watching.performance.ranking import TaskName
 from tests.cli.conftest import shown
 from tests.cli.test_watch import PLAIN
 from tests.support import WALL_S

@@ -8,9 +8,9 @@ import pytest
 
 from cyme.cli.exits import Exit
 from cyme.errors import BrokerUnavailable
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.limits import LimitUsage
 from cyme.models.tasks import KeptDetails
-from cyme.monitoring.vitals import QueueVitals
 from tests.doubles import stub
 from tests.support.tasks import FakeFailedTasks
 from tests.waiting import eventually
@@ -189,7 +189,7 @@ def test_an_overview_does_not_wait_long_for_the_figures_of_limits(
     cli, branch, monkeypatch, command
 ):
     monkeypatch.setattr("cyme.cli.reading.queues._LIMITS_S", 0.05)
-    monkeypatch.setattr("cyme.features.diagnosis.use_cases.DIAGNOSIS_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("cyme.watching.diagnosis.use_cases.DIAGNOSIS_TIMEOUT_S", 0.05)
     waited_s = []
 
     def silent_usage(*_, timeout_s):

@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import pytest
 
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.attempts.attempt import Attempt
 from cyme.values import replace
+from cyme.watching.attempts.attempt import Attempt
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 from tests.house.checkout import ROOT
 from tests.support import WALL_S

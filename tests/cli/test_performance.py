@@ -6,11 +6,11 @@ import pytest
 
 from cyme.cli import releases
 from cyme.client.replies.releases import ReleaseInfo
-from cyme.features.performance.use_cases import Ranking
 from cyme.models.records import ReleaseState
-from cyme.monitoring.performance.runs import Run, Series
 from cyme.values import replace
-from tests.monitoring.history.tasks import writer
+from cyme.watching.performance.runs import Run, Series
+from cyme.watching.tasks.performance import Ranking
+from tests.watching.history.tasks import writer
 
 M = 1024**2
 ODD = "shop/export [v2]"

@@ -11,13 +11,13 @@ import yaml
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.errors import Unavailable
-from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.task_events import TaskEvent, TaskEventKind, frames_of
-from cyme.monitoring.vitals import QueueVitals
 from cyme.values import replace
+from cyme.watching.diagnosis.facts.cluster import ClusterFactFinder
 from tests.api.branch import ADMIN, BRANCH_ID
 from tests.cli.conftest import put_in_state
 from tests.launches import by_spec

@@ -7,11 +7,6 @@ import sys
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
-from cyme.features.diagnosis.rules.observations import WORDS, observed
-from cyme.features.diagnosis.rules.workflows import due_steps
 from cyme.hosting.rotation.use_cases import unfinished
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.inspection import HeldTask, WorkerAnswer
@@ -21,11 +16,16 @@ from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.outcomes import RETURN_S
-from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.attempts.states import WhyUnknown
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis
+from cyme.watching.diagnosis.rules.observations import WORDS, observed
+from cyme.watching.diagnosis.rules.workflows import due_steps
+from cyme.watching.ledger.outcomes import RETURN_S
+from cyme.watching.ledger.reconciliation.worker import Shortfall
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.alert_targets import alert_target
 from tests.api.branch import ADMIN, BRANCH_ID

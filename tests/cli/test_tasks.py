@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 
 import pytest
 
+from cyme.base.text.arguments import Unmasked
 from cyme.cli.exits import Exit
 from cyme.client import Client
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.text.arguments import Unmasked
 from tests.api.branch import ADMIN, VIEWER
 from tests.client.cluster import transport
 from tests.support import WALL_S

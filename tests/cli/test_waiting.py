@@ -16,12 +16,12 @@ from cyme.client.errors import ConnectionFailed
 from cyme.client.replies.workers import InstanceInfo, OkInfo
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
-from cyme.features.releases.rules.verdicts import GroupVerdict, Judgement
 from cyme.models.application import Application, Declaration
 from cyme.models.releases import Verdict
 from cyme.models.status import ChangeState
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.values import replace
+from cyme.watching.releases.rules.verdicts import GroupVerdict, Judgement
 from tests.cli.conftest import put_in_state
 from tests.doubles import double, recorder
 

@@ -7,16 +7,16 @@ from urllib.parse import parse_qsl
 
 import pytest
 
+from cyme.branch.settings.sources import load
 from cyme.cli.exits import Exit
 from cyme.errors import SettingsError
-from cyme.features.applying.entries import NoteCause
-from cyme.features.watching.loop import ENABLE_EVENTS_PERIOD_S
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.settings.sources import load
 from cyme.values import replace
+from cyme.watching.applying.entries import NoteCause
+from cyme.watching.watch.loop import ENABLE_EVENTS_PERIOD_S
 from tests.controller.house import service_of
 
 PLAIN = WorkerProfile(
@@ -457,7 +457,7 @@ def fleet(watching, monkeypatch):
     # Their diagnosis computes without a pause, for seconds on a busy machine. Its deadlines use the
     # real clock, so the branch would miss its own answer.
     for name in ("facts.cluster.BRANCHES_TIMEOUT_S", "use_cases.DIAGNOSIS_TIMEOUT_S"):
-        monkeypatch.setattr(f"cyme.features.diagnosis.{name}", 25.0)
+        monkeypatch.setattr(f"cyme.watching.diagnosis.{name}", 25.0)
     nodes, service = [f"celery@{number}" for number in range(500)], watching.service
     watching.surveys.workers = dict.fromkeys(nodes, replace(PLAIN, running=()))
     watching.inspections.answers = dict.fromkeys(nodes, WorkerAnswer(queues=("orders",), slots=4))

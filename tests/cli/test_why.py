@@ -5,9 +5,9 @@ import json
 import pytest
 
 from cyme.cli.exits import Exit
-from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
+from cyme.watching.diagnosis.rules.findings import Diagnosis
 from tests.support import WALL_S
 
 TASK = "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa"

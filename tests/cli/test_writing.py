@@ -13,9 +13,9 @@ from cyme.cli.given import Given
 from cyme.cli.session import CommandSession
 from cyme.client.errors import PreconditionFailed
 from cyme.errors import OwnerUnreachable
-from cyme.features.tokens.rules import Purpose
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
+from cyme.watching.tokens.rules import Purpose
 from tests.api.branch import ADMIN
 from tests.cli.conftest import served, shown
 from tests.waiting import eventually

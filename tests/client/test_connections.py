@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from cyme.api.http.server import HttpServer, tls_context
 from cyme.client import (
     BadReply,
     Client,
@@ -20,7 +21,6 @@ from cyme.client import (
 )
 from cyme.client.addresses import address_of
 from cyme.client.tasks import queue_url
-from cyme.http.server import HttpServer, tls_context
 from tests.certificates import self_signed
 from tests.client.server import closes, head, problem, responds, sends, serving, trickles, waits
 from tests.system.branches import free_port

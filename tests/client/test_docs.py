@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from cyme.http.server import HttpServer
+from cyme.api.http.server import HttpServer
 from tests.api.branch import BRANCH_ID
 from tests.client.cluster import ADMIN_TOKEN
 from tests.house.checkout import ROOT

@@ -27,7 +27,13 @@ def test_the_client_loads_the_standard_library_alone_and_little_of_it():
     assert not loaded & set(HEAVY)
     known = set(sys.stdlib_module_names) | {"cyme"}
     assert {name for name in loaded if name.split(".")[0] not in known} == set()
-    shared = {"cyme.client", "cyme.errors", "cyme.version", "cyme.runtime", "cyme.runtime.windows"}
-    shared |= {"cyme.text", "cyme.text.decoding", "cyme.text.words"}
+    shared = {
+        "cyme.client",
+        "cyme.errors",
+        "cyme.version",
+        "cyme.base.runtime",
+        "cyme.base.runtime.windows",
+    }
+    shared |= {"cyme.base.text", "cyme.base.text.decoding", "cyme.base.text.words"}
     ours = {name for name in loaded if name.startswith("cyme.")} - shared
     assert all(name.startswith("cyme.client.") for name in ours)

@@ -11,11 +11,11 @@ import zipfile
 
 import pytest
 
+from cyme.base.formats import archives
 from cyme.cli.exits import BadUsage
 from cyme.cli.parameters import parameters_with_files
 from cyme.client.errors import InvalidRequest
 from cyme.client.packing import packed
-from cyme.formats import archives
 
 FILES = (".env.example", "run me.sh", "shop/größe.py")
 

@@ -2,11 +2,11 @@ from datetime import UTC, datetime
 
 import pytest
 
+from cyme.base.text.durations import duration_text, seconds_in
 from cyme.client import Client, NotFound, PreconditionFailed
 from cyme.client.fleet import observe
 from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.text.durations import duration_text, seconds_in
 from tests.client.cluster import VIEWER_TOKEN, transport
 from tests.support.clock import WALL_S
 from tests.waiting import eventually

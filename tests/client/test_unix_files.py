@@ -5,8 +5,8 @@ import tarfile
 
 import pytest
 
+from cyme.base.runtime import windows
 from cyme.client.packing import packed
-from cyme.runtime import windows
 from tests.client.test_packing import git, pack
 
 

@@ -5,25 +5,25 @@ import inspect
 
 import pytest
 
-from cyme.application.known import KnownApplications
+from cyme.api.service.hosting.parts import HostingParts
+from cyme.api.service.hosting.service import HostingService
+from cyme.api.service.parts import Parts
+from cyme.api.service.service import Service
 from cyme.branch.offline.stand_ins import NoApplications, unsupported
+from cyme.controller.application.known import KnownApplications
 from cyme.errors import WorkerStartFailed
-from cyme.events.log import Journal
-from cyme.features.alerts.targets import AlertTargets
-from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.mutes.shared import SharedMutes
-from cyme.features.tokens.shared import SharedTokens
 from cyme.hosting.adoption.file import AdoptionFile
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
-from cyme.service.hosting.parts import HostingParts
-from cyme.service.hosting.service import HostingService
-from cyme.service.parts import Parts
-from cyme.service.service import Service
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import field_names, replace
+from cyme.watching.alerts.targets import AlertTargets
+from cyme.watching.cancelling.file import CancelledTasks
+from cyme.watching.mutes.shared import SharedMutes
+from cyme.watching.tokens.shared import SharedTokens
 from tests.support import (
     FakeClock,
     FakeControls,
@@ -68,7 +68,7 @@ class Acting:
 
 
 class Code:
-    """The Celery applications that a machine has; ``cyme.application.known.LoadedApplications``."""
+    """The Celery applications that a machine has; ``application.known.LoadedApplications``."""
 
     def __init__(self):
         self.there = {}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.application.launch_variables import BROKER_VARIABLE
+from cyme.controller.application.launch_variables import BROKER_VARIABLE
 from cyme.errors import NotSupported, WorkerStartFailed
 from cyme.models.application import Application
 from cyme.models.branches import BranchState

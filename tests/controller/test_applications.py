@@ -3,8 +3,8 @@
 import pytest
 from gevent.event import AsyncResult
 
-from cyme.application.known import HEARD_S
 from cyme.controller import applications
+from cyme.controller.application.known import HEARD_S
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, Declaration
 from cyme.models.records import Broker, BrokerOptions

@@ -1,5 +1,6 @@
 import pytest
 
+from cyme.base.text.words import NAMES_MAX
 from cyme.controller import apps
 from cyme.controller.results import Written
 from cyme.errors import (
@@ -13,7 +14,6 @@ from cyme.errors import (
 )
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec
-from cyme.text.words import NAMES_MAX
 from tests.controller.house import ADMIN, BROKER, OPERATOR
 
 

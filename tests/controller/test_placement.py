@@ -3,9 +3,9 @@
 from collections import Counter
 
 from cyme.brokers.keys import broker_key
+from cyme.models.figures.vitals import InstanceVitals
 from cyme.models.placement import Needs, Resources
 from cyme.models.records import Broker, WorkerSpec
-from cyme.monitoring.vitals import InstanceVitals
 from tests.controller.house import BROKER
 from tests.controller.town import put
 

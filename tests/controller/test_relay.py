@@ -3,11 +3,11 @@
 import gevent
 import pytest
 
-from cyme.application.launch_options import OWN_APP
-from cyme.application.launch_variables import BROKER_VARIABLE
 from cyme.brokers.keys import channel_name
 from cyme.brokers.relay import BrokerClients, BrokerLate, LocalChannels
 from cyme.controller import relay
+from cyme.controller.application.launch_options import OWN_APP
+from cyme.controller.application.launch_variables import BROKER_VARIABLE
 from cyme.controller.relay import CHECK_PERIOD_S, BrokerRelay
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, WorkerStartFailed
 from cyme.models.application import Application

@@ -5,10 +5,10 @@ import errno
 import gevent
 import pytest
 
+from cyme.base.greenlets.gather import for_all
 from cyme.controller import shared_list
 from cyme.controller.shared_list import SharedList
 from cyme.errors import OwnerUnreachable, Unavailable
-from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
 from tests.doubles import recorder

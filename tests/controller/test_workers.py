@@ -1,8 +1,8 @@
 import pytest
 
-from cyme.application.launch import launch_of
-from cyme.application.specs import WorkerDefaults
 from cyme.brokers.interfaces import Control
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.specs import WorkerDefaults
 from cyme.errors import Conflict, InvalidRequest, NotFound
 from tests.controller.town import put
 from tests.doubles import double, stub

@@ -4,10 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from cyme.base.formats.backup_format import BadBackup, Member, read_backup
 from cyme.errors import Conflict, Forbidden, NotSupported, Unavailable
-from cyme.features.audit.rules import gap
-from cyme.features.audit.use_cases import Audit, packed_entries
-from cyme.formats.backup_format import BadBackup, Member, read_backup
 from cyme.hosting.backups.use_cases import ARCHIVES_DIR, Backups
 from cyme.hosting.backups.volumes import VolumeReader
 from cyme.hosting.joining.use_cases import Joining
@@ -16,8 +14,10 @@ from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.transfer import Transfers
 from cyme.models.records import ReleaseState
 from cyme.models.records.__init__ import Release
-from cyme.monitoring.history.volumes import Mark, Volume
 from cyme.values import replace
+from cyme.watching.audit.rules import gap
+from cyme.watching.audit.use_cases import Audit, packed_entries
+from cyme.watching.history.volumes import Mark, Volume
 from tests.controller.house import ADMIN
 from tests.doubles import double, stub
 

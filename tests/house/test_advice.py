@@ -7,15 +7,15 @@
 import ast
 import re
 
-from cyme.features.diagnosis.rules.remedies import ToolLine
-from cyme.features.review.rules.items import Check
+from cyme.watching.diagnosis.rules.remedies import ToolLine
+from cyme.watching.review.rules.items import Check
 from tests.house.checkout import ROOT
 from tests.house.test_stories import stories
 
 RULES = [
     path
     for feature in ("diagnosis", "review")
-    for path in (ROOT / "cyme/features" / feature / "rules").rglob("*.py")
+    for path in (ROOT / "cyme/watching" / feature / "rules").rglob("*.py")
 ]
 
 

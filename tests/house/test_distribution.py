@@ -16,7 +16,7 @@ import pytest
 
 import cyme
 from cyme.api.page.files import page_files
-from cyme.runtime.build import commit
+from cyme.base.runtime.build import commit
 from tests.house.checkout import ROOT
 
 NOT_SHIPPED = shutil.ignore_patterns(

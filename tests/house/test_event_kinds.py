@@ -2,10 +2,10 @@
 
 import re
 
-from cyme.features.alerts.rules.firing import AlertState
 from cyme.hosting.adoption.use_cases import EVENTS as ADOPTION_EVENTS
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEventKind
+from cyme.watching.alerts.rules.firing import AlertState
 from tests.house.checkout import ROOT
 
 DOCUMENT = ROOT / "docs/reference/events.rst"

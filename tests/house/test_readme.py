@@ -11,9 +11,9 @@ import pytest
 from benchmarks.__main__ import ALONE
 from cyme.branch.hosting.setup.commands import init
 from cyme.branch.hosting.setup.leaving import leave
+from cyme.branch.settings.table import TABLE
 from cyme.cli.flower.options import NAMES as FLOWER_OPTIONS
 from cyme.cli.root import root
-from cyme.settings.table import TABLE
 from tests.house.checkout import ROOT
 from tests.house.transcripts import Stage, exchanges
 
@@ -29,10 +29,10 @@ PAGES = [
 ]
 #: These read or write the command lines of Celery and other programs, so they name their options.
 READERS = {
-    *(ROOT / "cyme/importing").glob("*.py"),
+    *(ROOT / "cyme/cli/importing").glob("*.py"),
     ROOT / "cyme/hosting/adoption/rules/process_managers.py",
     ROOT / "cyme/models/command_lines.py",
-    ROOT / "cyme/application/worker_commands.py",
+    ROOT / "cyme/controller/application/worker_commands.py",
     ROOT / "cyme/models/worker_options.py",
     ROOT / "cyme/cli/project/installs.py",
     ROOT / "cyme/cli/shipping/production.py",

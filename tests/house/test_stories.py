@@ -7,6 +7,12 @@ from tests.house.checkout import ROOT
 #: With one of these markers, CI may leave a story out or accept its failure.
 OPTIONAL = {"soak", "skip", "xfail"}
 
+#: These folders answer no request, so the stories of the others cover them.
+GATHERING = {
+    *("accounts", "attempts", "collecting", "deliveries", "history", "ledger", "listing"),
+    *("queues", "traces", "values"),
+}
+
 
 def marks_of(owner):
     marks = getattr(owner, "pytestmark", [])
@@ -35,7 +41,7 @@ def runs_in_ci(marks):
 
 
 def test_each_feature_has_a_story_that_runs_in_ci():
-    features = {each.parent.name for each in ROOT.glob("cyme/features/*/__init__.py")}
+    features = {each.parent.name for each in ROOT.glob("cyme/watching/*/__init__.py")} - GATHERING
     features |= {each.parent.name for each in ROOT.glob("cyme/hosting/*/use_cases.py")}
     named = set()
     for marks in filter(runs_in_ci, stories("feature")):

@@ -7,9 +7,9 @@ import sys
 import gevent
 import pytest
 
-from cyme.application import loader
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks import application
+from cyme.controller.application import loader
 from cyme.hosting.supervisor.celery_multi.processes import Processes
 from cyme.interpreter import programs
 from tests.brokers.tasks.ground import CHECKOUT

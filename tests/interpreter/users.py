@@ -5,9 +5,9 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from cyme.application.loader import ApplicationLoader
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.application import ApplicationTasks
+from cyme.controller.application.loader import ApplicationLoader
 from cyme.errors import CymeError
 from cyme.hosting.supervisor.celery_multi.fork_server import NotForked
 from cyme.hosting.supervisor.celery_multi.fork_servers import ForkServers

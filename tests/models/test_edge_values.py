@@ -3,6 +3,9 @@
 import click
 import pytest
 
+from cyme.base.text import urls, values
+from cyme.base.text.arguments import ArgumentMask, Unmasked
+from cyme.base.text.repeated_options import repetitions
 from cyme.errors import ClientError, InvalidRequest
 from cyme.models import releases
 from cyme.models.application import Application
@@ -24,9 +27,6 @@ from cyme.models.records.tombstones import TOMBSTONE_S
 from cyme.models.releases.groups import GROUP_RELEASES_MAX, GroupRelease, histories_of, surplus
 from cyme.models.restart_order import restart_strategy
 from cyme.models.unknown import known_fields
-from cyme.text import urls, values
-from cyme.text.arguments import ArgumentMask, Unmasked
-from cyme.text.repeated_options import repetitions
 from cyme.values import asdict, replace
 from tests.rules import records
 from tests.rules.releases.samples import APP, started

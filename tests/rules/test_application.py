@@ -7,22 +7,22 @@ from typing import Any
 
 import pytest
 
-from cyme.application.launch import launch_of
-from cyme.application.sources import source_of
-from cyme.application.specs import (
+from cyme.brokers.keys import broker_key
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import (
     WorkerDefaults,
     broker_of,
     consumed_queues,
     effective_spec,
     explicit_spec,
 )
-from cyme.brokers.keys import broker_key
+from cyme.controller.leaders.leader import brokers_in_use
+from cyme.controller.leaders.queue_plan import queues_by_broker
 from cyme.errors import AWAIT_LOAD, REPEAT, BrokerUnavailable, still_loading
 from cyme.models.application import Application, Declaration, application_of
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import PLAIN, Broker, BrokerOptions, WorkerSpec
-from cyme.monitoring.leader import brokers_in_use
-from cyme.monitoring.queue_plan import queues_by_broker
 from cyme.values import replace
 from tests.rules import records
 

@@ -1,6 +1,6 @@
 """What the workers of an app run with, and who says so."""
 
-from cyme.application.settings import (
+from cyme.controller.application.settings import (
     Origin,
     SettingInUse,
     as_reported,

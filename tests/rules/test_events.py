@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.events.event import Cursor, Event, EventFilter, EventId, parse_event_id
+from cyme.store.journal.event import Cursor, Event, EventFilter, EventId, parse_event_id
 
 numbers = st.integers(0, 2**53)
 

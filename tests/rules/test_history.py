@@ -1,9 +1,9 @@
 """Who keeps a volume, which periods are missing, and how requests fold in the audit record."""
 
-from cyme.features.audit import rules as audit
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.history.volumes import Mark, Volume, in_order, is_spare
-from cyme.monitoring.missing_periods import (
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.audit import rules as audit
+from cyme.watching.history.missing_periods import (
     PERIODS_MAX,
     BrokerUse,
     Drops,
@@ -13,8 +13,8 @@ from cyme.monitoring.missing_periods import (
     uncovered,
     within,
 )
-from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.seen_task import SeenTask
+from cyme.watching.history.volumes import Mark, Volume, in_order, is_spare
+from cyme.watching.ledger.recent_tasks import RecentTasks
 
 
 def volume(serial, depth):

@@ -2,9 +2,14 @@ import json
 
 import pytest
 
-from cyme.application.launch import launch_of
-from cyme.application.launch_options import may_have_events_off
-from cyme.application.specs import WorkerDefaults, broker_of, effective_spec, result_backend_of
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.launch_options import may_have_events_off
+from cyme.controller.application.specs import (
+    WorkerDefaults,
+    broker_of,
+    effective_spec,
+    result_backend_of,
+)
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
 from cyme.models.records import Broker, BrokerOptions, WorkerSpec

@@ -3,15 +3,15 @@ import json
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
-from cyme.features.limits.rules import changed_limit, limits_in, workers_file
 from cyme.models.limits import LimitUsage, TaskLimit, read_rate
 from cyme.models.policies import content_of
 from cyme.models.records import EPOCH_STAMP, Policy
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.diagnosis.rules.limits import LimitFacts, with_limits
+from cyme.watching.limits.rules import changed_limit, limits_in, workers_file
 from cyme.worker_protocol.limits import definitions
-from tests.rules.monitoring.test_recent_tasks import RECEIVED, seen, task_event
+from tests.rules.ledger.test_recent_tasks import RECEIVED, seen, task_event
 
 CALL = TaskLimit(task="call", at_once=2)
 

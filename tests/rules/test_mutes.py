@@ -4,8 +4,10 @@ from itertools import permutations
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
-from cyme.features.mutes.rules import (
+from cyme.models.alerts import Alert, AlertKind
+from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
+from cyme.watching.mutes.rules import (
     FAILURE,
     HANDLED_MAX,
     KEPT_MAX,
@@ -18,8 +20,6 @@ from cyme.features.mutes.rules import (
     mutes_of,
     without_muted,
 )
-from cyme.models.alerts import Alert, AlertKind
-from cyme.values import replace
 from tests.rules.diagnosis.from_alerts import findings_behind
 
 

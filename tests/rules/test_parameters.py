@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.application.specs import effective_spec
+from cyme.controller.application.specs import effective_spec
 from cyme.errors import InvalidRequest
 from cyme.models.access import Role
 from cyme.models.parameters import check_changes, check_spec

@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.application.launch import launch_of
-from cyme.application.settings import doubts
-from cyme.application.specs import WorkerDefaults, broker_of, effective_spec
 from cyme.brokers.keys import channel_name, shares_queues
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.settings import doubts
+from cyme.controller.application.specs import WorkerDefaults, broker_of, effective_spec
 from cyme.errors import InvalidRequest
 from cyme.models.application import Application
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.parameters import check_spec
 from cyme.models.records import Broker
-from cyme.monitoring.vitals import QueueVitals
 from cyme.values import replace
 from tests.rules import records
 

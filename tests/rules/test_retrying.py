@@ -2,16 +2,16 @@
 
 import pytest
 
+from cyme.base.text.corrections import Correction
 from cyme.errors import Conflict, InvalidRequest
-from cyme.features.retrying import rules
-from cyme.features.retrying.rules import Rerun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role
 from cyme.models.tasks import KeptDetails, TaskState
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import NOWHERE, TaskFilter
-from cyme.text.corrections import Correction
 from cyme.values import replace
-from tests.rules.monitoring.notes import operators_note
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.filters import NOWHERE, TaskFilter
+from cyme.watching.retrying import rules
+from cyme.watching.retrying.rules import Rerun, RetryState, TaskRetry
+from tests.rules.ledger.notes import operators_note
 
 RUNNING = TaskRetry(
     id="r", branch="b1", broker="redis://", by="ann", dry_run=False, rate=50.0, began_at=1.0

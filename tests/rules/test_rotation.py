@@ -2,10 +2,10 @@
 
 import pytest
 
+from cyme.base.text.urls import host_and_port
 from cyme.hosting.joining.rules import AddressChange, latest_changes, sealed, unsealed
 from cyme.hosting.rotation.rules import SecretOffer, SecretStanding, unsettled, with_offer
 from cyme.models.branches import BranchInfo, BranchState
-from cyme.text.urls import host_and_port
 
 
 def offer(number, proposer):

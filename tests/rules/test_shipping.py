@@ -3,7 +3,6 @@
 import pytest
 
 from cyme.errors import Conflict, InvalidRequest
-from cyme.features.releases.rules import keeping
 from cyme.hosting.shipping.rules import progress
 from cyme.models import bundles, releases
 from cyme.models.application import Application
@@ -21,6 +20,7 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.values import replace
+from cyme.watching.releases.rules import keeping
 
 CODE = "a" * 16
 BUNDLE = bundles.name_of(CODE, "b" * 16)

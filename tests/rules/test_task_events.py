@@ -13,7 +13,7 @@ from cyme.models.task_events import (
     shown_url,
     url_in,
 )
-from cyme.monitoring.attempts.states import STATES
+from cyme.watching.attempts.states import STATES
 
 
 def test_every_action_leads_to_a_state_of_its_own():

@@ -6,11 +6,15 @@ from itertools import permutations
 import pytest
 
 from cyme.errors import Forbidden, TooLarge
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
-from cyme.features.diagnosis.rules.findings import Diagnosis
-from cyme.features.tokens import rules, separation
-from cyme.features.tokens.catch_up import CatchUp, Standing
-from cyme.features.tokens.rules import (
+from cyme.models.access import Role, TokenInfo, digest_of
+from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.worker_spec import WorkerSpec
+from cyme.values import replace
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, refuses_tokens, with_cluster
+from cyme.watching.diagnosis.rules.findings import Diagnosis
+from cyme.watching.tokens import rules, separation
+from cyme.watching.tokens.catch_up import CatchUp, Standing
+from cyme.watching.tokens.rules import (
     REMEMBERED_S,
     ClusterToken,
     Purpose,
@@ -19,10 +23,6 @@ from cyme.features.tokens.rules import (
     merged,
     redeemed,
 )
-from cyme.models.access import Role, TokenInfo, digest_of
-from cyme.models.branches import BranchInfo, BranchState
-from cyme.models.worker_spec import WorkerSpec
-from cyme.values import replace
 
 ANN = TokenName("ann")
 BEHIND, CAUGHT_UP = Standing(), Standing(has_caught_up=True)

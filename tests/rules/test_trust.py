@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.application.sources import source_of
+from cyme.controller.application.sources import source_of
 from cyme.models import releases
 from cyme.models.access import Role
 from cyme.models.records import Broker, ReleaseState, WorkerSpec

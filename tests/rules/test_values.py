@@ -14,12 +14,12 @@ from cyme.errors import (
     StorageUnavailable,
     Unavailable,
 )
-from cyme.events.event import Event
 from cyme.models.access import Caller, Role, require
 from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.figures.histogram import Histogram
 from cyme.models.tasks import PENDING, TaskState
 from cyme.models.workers import Launch
-from cyme.monitoring.histogram import Histogram
+from cyme.store.journal.event import Event
 
 
 def test_each_role_includes_those_below_it():

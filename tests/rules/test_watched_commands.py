@@ -2,10 +2,10 @@
 
 import pytest
 
+from cyme.base.text.masking import masked_settings
+from cyme.base.text.urls import MASK
 from cyme.errors import InvalidRequest
-from cyme.features.watching.rules import arguments_of
-from cyme.text.masking import masked_settings
-from cyme.text.urls import MASK
+from cyme.watching.watch.rules import arguments_of
 
 
 def test_parameters_get_celerys_names_and_nulls_are_left_out():

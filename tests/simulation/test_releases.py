@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.releases.rules import code, rollout
 from cyme.models import releases
 from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState, merging
 from cyme.models.releases import meaning, steps
 from cyme.values import replace
+from cyme.watching.releases.rules import code, rollout
 from tests.simulation.clusters import with_seeds
 from tests.support.__main__ import main
 from tests.support.simulation import releases as simulated

@@ -6,8 +6,8 @@ from itertools import pairwise
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import ScalingAction
 from cyme.models.scaling import CALM_S, Bounds
+from cyme.watching.scaling.rules.inputs import ScalingAction
 from tests.rules.scaling.plant import Plant
 
 #: New York's taxi passengers in each half hour of Tuesday, 1 July 2014, in percent of the peak. The

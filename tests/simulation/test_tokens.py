@@ -5,8 +5,8 @@ Every run of the simulator checks that. These have only the faults that take bra
 
 from random import Random
 
-from cyme.features.tokens.catch_up import CatchUp
 from cyme.values import replace
+from cyme.watching.tokens.catch_up import CatchUp
 from tests.simulation.clusters import formed, with_seeds
 from tests.support.simulation import tokens
 from tests.support.simulation.run import events_of, simulate

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from cyme.base.text.arguments import Unmasked
 from cyme.brokers.interfaces import QueueStatus
 from cyme.errors import Conflict, CymeError
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.broker import BrokerStorage
+from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import FAILURES_FATAL, EarlierWorker, TaskHolders, WorkerProgress
-from cyme.monitoring.vitals import InstanceVitals, QueueVitals
-from cyme.text.arguments import Unmasked
 from cyme.values import replace
 from tests.support.clock import WALL_S
 
@@ -124,7 +124,7 @@ class FakeWatching:
 
     def __init__(self) -> None:
         # It needs gevent, and the simulator imports this module without that.
-        from cyme.monitoring.queues import QueuePollers  # noqa: PLC0415
+        from cyme.watching.queues.monitor import QueuePollers  # noqa: PLC0415
 
         self.pollers = QueuePollers()
         self.depths: dict[str, int] = {}

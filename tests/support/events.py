@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 from msgspec import structs
 
+from cyme.base.text.arguments import ArgumentMask, Unmasked
 from cyme.brokers.events.conversion import Senders
 from cyme.brokers.events.decoding import Decoder
 from cyme.brokers.task_interfaces import EventSink
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.text.arguments import ArgumentMask, Unmasked
 
 
 def events_in(

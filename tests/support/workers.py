@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from cyme.application.locations import Links
+from cyme.controller.application.locations import Links
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker, Targets, WorkerSpec

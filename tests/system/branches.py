@@ -22,13 +22,13 @@ from tests.waiting import WORKER_START_S, eventually
 STOP_TIMEOUT_S = 40.0
 REQUEST_TIMEOUT_S = 30.0
 
-#: The timers of a test branch take this part of their time; see :mod:`cyme.runtime.timers`.
+#: The timers of a test branch take this part of their time; see :mod:`cyme.base.runtime.timers`.
 TIMER_FACTOR = 0.25
 
 #: A program after which the hosting half cannot be imported.
 WITHOUT_HOSTING = """
 import sys
-half = ("cyme.hosting", "cyme.service.hosting", "cyme.branch.hosting")
+half = ("cyme.hosting", "cyme.api.service.hosting", "cyme.branch.hosting")
 loaded = [name for name in sys.modules if name.startswith(tuple(f"{it}." for it in half))]
 sys.modules.update(dict.fromkeys([*half, *loaded]))
 """

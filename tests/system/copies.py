@@ -20,7 +20,7 @@ class Copy:
 
     Args:
         change: A program that changes something of it before.
-        timer_factor: See :mod:`cyme.runtime.timers`.
+        timer_factor: See :mod:`cyme.base.runtime.timers`.
     """
 
     def __init__(self, arguments, log, environment, change="", timer_factor=1.0):

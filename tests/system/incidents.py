@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext
 import pytest
 from celery import Celery, chain
 
-from cyme.features.diagnosis.rules.findings import MANY_FAILURES
+from cyme.watching.diagnosis.rules.findings import MANY_FAILURES
 from tests.system.by_hand import started_by_hand
 from tests.system.command import Cyme
 from tests.waiting import eventually

@@ -16,7 +16,7 @@ import os
 import select
 import sys
 
-from cyme.runtime import timers
+from cyme.base.runtime import timers
 
 timers.factor = float(sys.argv[2])
 

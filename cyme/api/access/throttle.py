@@ -25,9 +25,9 @@ from typing import Any
 import gevent
 from gevent.lock import Semaphore
 
+from cyme.api.http.problems import Refusal
 from cyme.api.sessions import LIFE_S_MAX, cookies_in
-from cyme.greenlets.rate_limit import RateLimit
-from cyme.http.problems import Refusal
+from cyme.base.greenlets.rate_limit import RateLimit
 
 #: So many wrong passwords at once, or at this rate, slow nothing down.
 WRONG_AT_ONCE_MAX = 10

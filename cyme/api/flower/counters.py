@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Container, Sequence
 from typing import Final, NamedTuple
 
+from cyme.models.figures.histogram import Histogram
 from cyme.models.latest import Latest
 from cyme.models.task_events import CONCLUDED, TaskEvent, TaskEventKind
-from cyme.monitoring.histogram import Histogram
-from cyme.monitoring.seen_task import SeenTask
+from cyme.watching.attempts.seen_task import SeenTask
 
 #: Each process that sends tasks counts as a worker, so the pairs that were idle longest give way.
 ROWS_MAX: Final = 5_000

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Sequence, Set
 
 from cyme.api.flower.arguments import refusal
+from cyme.api.service.service import Service
 from cyme.models.application import Application
 from cyme.models.running_workers import RunningWorker
-from cyme.service.service import Service
 
 
 class WatchedWorkers:

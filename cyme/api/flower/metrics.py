@@ -18,13 +18,13 @@ from cyme.api.metering.exposition import Family, Row, exposition
 from cyme.api.metering.table import counter, gauge, histogram
 from cyme.api.metrics import TEXT_FORMAT
 from cyme.api.operations import ApiRequest, operation
+from cyme.api.service.service import Service
 from cyme.errors import CymeError
 from cyme.models.access import Caller
 from cyme.models.latest import Latest
 from cyme.models.task_events import RECEIVED, STARTED
-from cyme.monitoring.heard_workers import WORKERS_MAX
-from cyme.monitoring.seen_task import SeenTask
-from cyme.service.service import Service
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.ledger.heard_workers import WORKERS_MAX
 
 _TASK: Final = ("worker", "task")
 _ONLINE: Final = gauge("flower_worker_online", "Whether a worker is online.", "worker")

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
+from cyme.watching.attempts.snapshot import TaskSnapshot
 
 #: In these states, a task may show a state of its own.
 HELD: Final = ("RECEIVED", "STARTED")

@@ -14,12 +14,12 @@ from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.search import json_of, value_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import BODY_BYTES_MAX, parse_json, read_body
+from cyme.api.service.service import Service
 from cyme.api.tasks import WAIT_S_MAX
-from cyme.features.sending.access import can_queue_url
+from cyme.base.text.masking import masked_text
 from cyme.models.task_events import UUID_CHARS_MAX
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.service.service import Service
-from cyme.text.masking import masked_text
+from cyme.watching.sending.access import can_queue_url
 
 #: The states in which Celery has a result.
 _READY: Final = frozenset({TaskState.SUCCESS, TaskState.FAILURE, TaskState.REVOKED})

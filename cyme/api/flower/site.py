@@ -21,11 +21,11 @@ from cyme.api.flower.tasks import FlowerTasksResource
 from cyme.api.flower.workers import FlowerWorkersResource
 from cyme.api.metering.collector import MetricsCollector
 from cyme.api.operations import ApiRequest, Route, routes_of
+from cyme.api.service.service import Service
 from cyme.errors import NotAuthenticated
 from cyme.models.access import Caller, Role, require
-from cyme.monitoring.task_metrics import RUNTIME_BUCKETS_S
-from cyme.service.service import Service
 from cyme.values import replace
+from cyme.watching.ledger.task_metrics import RUNTIME_BUCKETS_S
 
 #: Only viewers without a token see the values of tasks. The result of a backend has no masks.
 _ROLES_OF_TOKENS: dict[str | None, Role] = {

@@ -14,19 +14,19 @@ from cyme.api.flower import search
 from cyme.api.flower.arguments import Arguments, refusal
 from cyme.api.flower.counters import EventCounters
 from cyme.api.operations import ApiRequest, operation
+from cyme.api.service.service import Service
 from cyme.api.streaming.long_replies import LongReplies
 from cyme.errors import NotFound
-from cyme.features.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, SELECTED_MAX
-from cyme.features.workflows.children import Children
-from cyme.features.workflows.use_cases import RELATIVES_MAX
 from cyme.models.tasks import TaskState
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.attempts.states import STATES
-from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
-from cyme.monitoring.listing.hints import Hint
-from cyme.monitoring.listing.merging import PAGE_MAX
-from cyme.service.service import Service
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.attempts.states import STATES
+from cyme.watching.listing.filters import LIMIT_MAX, TaskFilter
+from cyme.watching.listing.hints import Hint
+from cyme.watching.listing.merging import PAGE_MAX
+from cyme.watching.tasks.use_cases import FIND_S, FOUND_AT_A_TIME, SELECTED_MAX
+from cyme.watching.workflows.children import Children
+from cyme.watching.workflows.use_cases import RELATIVES_MAX
 
 #: The keys that a list can be sorted by. A task without the value comes first.
 _SORT_KEYS: Final[Mapping[str, Callable[[TaskSnapshot], Any]]] = {

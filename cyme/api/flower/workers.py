@@ -10,16 +10,16 @@ from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.search import json_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import Parameters
+from cyme.api.service.service import Service
 from cyme.api.unmanaged_workers import ControlParameters
 from cyme.api.workers import stats_shown
+from cyme.base.text.masking import masked_settings
 from cyme.errors import Conflict, DeadlineExceeded, Unavailable
-from cyme.features.sending.by_name import USUAL_QUEUE
 from cyme.models.access import Clearance
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.latest import Latest
-from cyme.monitoring.heard_workers import WORKERS_MAX
-from cyme.monitoring.vitals import QueueVitals
-from cyme.service.service import Service
-from cyme.text.masking import masked_settings
+from cyme.watching.ledger.heard_workers import WORKERS_MAX
+from cyme.watching.sending.by_name import USUAL_QUEUE
 
 #: Flower asks all workers the first of these questions, and only a named worker the others.
 _OF_ALL: Final = ("stats", "active_queues", "registered", "conf")

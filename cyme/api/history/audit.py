@@ -14,9 +14,9 @@ from cyme.api.inputs import Since, Text, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.errors import InvalidRequest
-from cyme.features.audit.rules import AuditFilter, Kind
-from cyme.features.audit.use_cases import PAGE_MAX
 from cyme.models.access import Role
+from cyme.watching.audit.rules import AuditFilter, Kind
+from cyme.watching.audit.use_cases import PAGE_MAX
 
 _KINDS = f"one of {', '.join(Kind)}"
 

@@ -14,12 +14,12 @@ from http import HTTPStatus
 
 import falcon
 
+from cyme.api.http.requests import path_without_url
 from cyme.api.operations import ApiRequest, Route
-from cyme.features.audit.rules import LOCAL_CHANGES, STRANGERS, Entry, Kind, entry_id
-from cyme.http.requests import path_without_url
+from cyme.api.service.service import Service
+from cyme.base.text.urls import MASK
 from cyme.models.access import Caller, Clearance
-from cyme.service.service import Service
-from cyme.text.urls import MASK
+from cyme.watching.audit.rules import LOCAL_CHANGES, STRANGERS, Entry, Kind, entry_id
 
 _TEXT_CHARS_MAX = 200
 _READS = frozenset({"GET", "HEAD", "OPTIONS"})

@@ -10,10 +10,10 @@ from msgspec import Struct
 from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
 from cyme.models.records import BranchId
-from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.missing_periods import Span
-from cyme.service.service import Service
+from cyme.watching.history.missing_periods import Span
+from cyme.watching.listing.filters import TaskFilter
 
 #: The header of a reply that is a plain list. It has the latest periods as ``SINCE/UNTIL;REASON``.
 MISSING_HEADER = "Cyme-Missing-Periods"

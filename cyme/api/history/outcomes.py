@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from cyme.api.http.problems import StillWaiting
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.tasks import (
     TaskResultReply,
@@ -12,7 +13,6 @@ from cyme.api.tasks import (
     shown_outcome,
     with_task_masks,
 )
-from cyme.http.problems import StillWaiting
 from cyme.models.access import Role
 
 

@@ -9,8 +9,8 @@ from typing import Any, Final, get_type_hints
 import msgspec
 
 from cyme.api.inputs import Texts
-from cyme.monitoring.attempts.fields import Kind, Shown
-from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
+from cyme.watching.attempts.fields import Kind, Shown
+from cyme.watching.attempts.snapshot import FIELDS, TaskSnapshot
 
 _TYPES: Final = get_type_hints(TaskSnapshot)
 _FILTERED: Final = [name for name, each in FIELDS.items() if each.filter is True]

@@ -13,8 +13,11 @@ from cyme.api.history.task_fields import (
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import ApiRequest
 from cyme.api.scopes.queue_apps import QueueApps
+from cyme.api.service.service import Service
+from cyme.base.text.words import listed
 from cyme.errors import InvalidRequest
-from cyme.monitoring.listing.filters import (
+from cyme.values import replace
+from cyme.watching.listing.filters import (
     CURED,
     LIMIT_MAX,
     SCHEDULED,
@@ -22,9 +25,6 @@ from cyme.monitoring.listing.filters import (
     only_scheduled,
     state_of,
 )
-from cyme.service.service import Service
-from cyme.text.words import listed
-from cyme.values import replace
 
 #: The header of a search that has not covered all arguments. It has the reason, as a sentence.
 ARGUMENTS_HEADER = "Cyme-Arguments-Note"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cyme.api.service.service import Service
 from cyme.models.parameters.links import expanded, period_values
 from cyme.models.tasks import TaskState
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.service.service import Service
+from cyme.watching.attempts.snapshot import TaskSnapshot
 
 _OPEN_STATES = frozenset(each.value for each in TaskState if not each.is_final)
 

@@ -13,8 +13,8 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.scopes.queue_apps import QueueApps
 from cyme.models.access import Role
-from cyme.monitoring.listing.filters import LIMIT_MAX
 from cyme.values import replace
+from cyme.watching.listing.filters import LIMIT_MAX
 
 
 class WaitingSearchParameters(Struct, kw_only=True):

@@ -15,8 +15,8 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.replies import reply
 from cyme.api.workers import app_changes
+from cyme.base.formats.archives import DIGEST_DIGITS
 from cyme.errors import InvalidRequest
-from cyme.formats.archives import DIGEST_DIGITS
 from cyme.models.access import Role
 from cyme.models.bundles import StepState
 from cyme.models.requests.bundles import PIECE_BYTES, Choices

@@ -11,10 +11,10 @@ import msgspec
 from cyme.api.inputs import Name, Text
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.tokens import app_of_token
+from cyme.base.text.durations import duration_text, seconds_in
 from cyme.errors import InvalidRequest
 from cyme.models.access import Caller, Role
 from cyme.models.requests.joining import LIFE_S, Applicant, lack_of_tls
-from cyme.text.durations import duration_text, seconds_in
 
 if TYPE_CHECKING:
     from cyme.hosting.joining.use_cases import Joining

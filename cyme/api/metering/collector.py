@@ -18,21 +18,21 @@ from cyme.api.auth import Authenticator
 from cyme.api.metering.exposition import Family, Row
 from cyme.api.metering.table import METRICS, OTHER
 from cyme.api.metrics import Meter
+from cyme.api.service.service import Service
 from cyme.api.streaming.broadcaster import Broadcaster
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.base.runtime.build import build_version
 from cyme.brokers.keys import broker_key
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
+from cyme.models.figures.histogram import Histogram
+from cyme.models.figures.vitals import BranchFigures, QueueVitals
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import CONCLUDED, TaskEventKind
-from cyme.monitoring.histogram import Histogram
-from cyme.monitoring.measures import BranchMeasures
-from cyme.monitoring.task_metrics import NAMES_MAX
-from cyme.monitoring.task_stats import TaskLedger
-from cyme.monitoring.vitals import BranchFigures, QueueVitals
-from cyme.runtime.build import build_version
-from cyme.service.service import Service
+from cyme.watching.ledger.task_metrics import NAMES_MAX
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.vitals.measures import BranchMeasures
 
 #: Maximum numbers of instances, queues and workers that are reported by name.
 INSTANCES_MAX: Final = 1_000

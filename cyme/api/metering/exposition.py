@@ -12,9 +12,9 @@ from io import BytesIO
 from typing import Final, NamedTuple
 
 from cyme.api.metering.table import Metric, MetricKind
-from cyme.greenlets.cooperation import cooperatively
-from cyme.greenlets.late_import import late_import
-from cyme.monitoring.histogram import Histogram
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.late_import import late_import
+from cyme.models.figures.histogram import Histogram
 
 _OPEN_METRICS: Final = "application/openmetrics-text"
 _NOT_FINITE: Final = {"inf": "+Inf", "-inf": "-Inf", "nan": "NaN"}

@@ -11,11 +11,10 @@ from cyme.api.inputs import Flag, Name, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.performance.replies import NamePerformanceReply, RankingReply, RegressionsReply
 from cyme.errors import InvalidRequest
-from cyme.features.performance.use_cases import NAMES_MAX, NamePerformance
 from cyme.models.task_events import NAME_CHARS_MAX
-from cyme.monitoring.performance.ranking import Criterion, RankedName, Regression
-from cyme.monitoring.performance.spans import STEPS_S
-from cyme.monitoring.performance.summaries import (
+from cyme.watching.performance.ranking import Criterion, RankedName, Regression
+from cyme.watching.performance.spans import STEPS_S
+from cyme.watching.performance.summaries import (
     DISTRIBUTED,
     MEASURES,
     Summary,
@@ -23,6 +22,7 @@ from cyme.monitoring.performance.summaries import (
     Totals,
     bars_of,
 )
+from cyme.watching.tasks.performance import NAMES_MAX, NamePerformance
 
 BARS_MAX = 24
 EXTREMES_SHOWN_MAX = 5

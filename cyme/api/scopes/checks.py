@@ -10,14 +10,10 @@ from msgspec import Struct
 
 from cyme.api.events import HISTORY_TIMEOUT_S
 from cyme.api.operations import ApiRequest
+from cyme.api.service.service import Service
 from cyme.api.workers import app_changes, instance_changes
 from cyme.brokers.keys import broker_key
 from cyme.errors import Forbidden, NotFound
-from cyme.events.event import EventFilter
-from cyme.features.mutes.rules import FAILURE
-from cyme.features.tasks.use_cases import SELECTED_MAX
-from cyme.features.tokens.separation import check_change
-from cyme.features.workers.broker_plans import broker_plans
 from cyme.interpreter import app_users
 from cyme.models.access import Caller
 from cyme.models.bundles import with_one_place
@@ -26,9 +22,13 @@ from cyme.models.parameters import check_changes
 from cyme.models.records import App, BranchId, ReleaseState
 from cyme.models.releases import OPEN
 from cyme.models.worker_spec import WORKER_PARAMETERS, WorkerSpec
-from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
-from cyme.service.service import Service
+from cyme.store.journal.event import EventFilter
 from cyme.values import replace
+from cyme.watching.listing.filters import LIMIT_MAX, TaskFilter
+from cyme.watching.mutes.rules import FAILURE
+from cyme.watching.tasks.use_cases import SELECTED_MAX
+from cyme.watching.tokens.separation import check_change
+from cyme.watching.workers.broker_plans import broker_plans
 
 
 class Scoped(Struct, frozen=True):

@@ -10,7 +10,7 @@ import falcon
 from cyme.api.operations import ApiRequest
 from cyme.api.scopes.checks import Scoped, refusal
 from cyme.api.scopes.table import RULES
-from cyme.service.service import Service
+from cyme.api.service.service import Service
 
 
 class AppScopeGuard:

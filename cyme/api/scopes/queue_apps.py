@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from cyme.api.operations import ApiRequest
-from cyme.service.service import Service
+from cyme.api.service.service import Service
 from cyme.store.groups import stored_groups
 
 

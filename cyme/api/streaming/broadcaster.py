@@ -14,17 +14,17 @@ from typing import Any
 
 from msgspec import Struct, field
 
+from cyme.api.http.server import open_files_max
+from cyme.api.http.stream_client import SocketHandoff, StreamClient
+from cyme.api.service.service import Service
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.errors import Overloaded
-from cyme.events.event import Cursor, EventFilter
-from cyme.events.subscription import Arrival, Subscription
-from cyme.greenlets.cooperation import cooperatively
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.http.server import open_files_max
-from cyme.http.stream_client import SocketHandoff, StreamClient
 from cyme.models.access import Clearance
-from cyme.service.service import Service
+from cyme.store.journal.event import Cursor, EventFilter
+from cyme.store.journal.subscription import Arrival, Subscription
 
 #: Events within this many seconds are sent together.
 STREAM_BATCH_WINDOW_S = 0.03

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from cyme.api.replies import encode, reply
-from cyme.events.event import Event
+from cyme.store.journal.event import Event
 
 #: The delay before a client reconnects after losing its connection, in milliseconds.
 RETRY_MS = 2000

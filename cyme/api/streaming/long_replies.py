@@ -15,9 +15,9 @@ from typing import Final
 
 from cyme.api.operations import ApiRequest
 from cyme.api.replies import encode
+from cyme.base.text.words import listed
 from cyme.errors import CymeError, Overloaded
 from cyme.peers.late_branches import late_branches
-from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)
 

@@ -20,19 +20,19 @@ from functools import partial
 from gevent.lock import BoundedSemaphore
 
 from cyme.api.branches import branch_reply
+from cyme.api.http.stream_client import StreamClient
 from cyme.api.queues import ListedQueueReply, queue_reply
 from cyme.api.replies import reply
+from cyme.api.service.service import Service
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
+from cyme.base.greenlets.cooperation import cooperatively
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.controller.results import FreshStatus
-from cyme.greenlets.cooperation import cooperatively
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.http.stream_client import StreamClient
 from cyme.models.access import Clearance
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Queue
-from cyme.service.service import Service
 from cyme.values import replace
 
 #: Interval between comparisons of the rows, in seconds.

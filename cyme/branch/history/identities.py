@@ -16,9 +16,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from cyme.application.loader import stored_applications
+from cyme.base.text.urls import masked
 from cyme.branch.directory import APPLICATIONS_DIR, DATABASE_FILE, LOCK_FILE, WATCH_FILE
 from cyme.brokers.keys import broker_key
+from cyme.controller.application.loader import stored_applications
 from cyme.models.application import Application
 from cyme.models.broker import PLAIN
 from cyme.models.records import Broker
@@ -31,7 +32,6 @@ from cyme.store.watch_directories import (
     flower_name,
     watch_name,
 )
-from cyme.text.urls import masked
 from cyme.values import replace
 
 #: Every application has these tasks, or may have them from a library.

@@ -18,6 +18,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from cyme.base.clock import Clock
 from cyme.branch.default_broker import LAST_RESORT
 from cyme.branch.history.identities import (
     read_directory,
@@ -25,6 +26,7 @@ from cyme.branch.history.identities import (
     with_application,
     write_identity,
 )
+from cyme.branch.settings import Loaded, Settings, take_default_directory
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.watched import load_failure, read_application
 from cyme.brokers.keys import broker_key
@@ -32,11 +34,9 @@ from cyme.brokers.tasks.kept_application import KeptApplication
 from cyme.errors import StorageUnavailable, WorkerStartFailed
 from cyme.models.application import application_of
 from cyme.models.broker import PLAIN
-from cyme.models.clock import Clock
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
 from cyme.models.worker_spec import command_name
-from cyme.settings import Loaded, Settings, take_default_directory
 from cyme.store.records import RecordStore
 from cyme.store.watch_directories import (
     DefaultDirectory,

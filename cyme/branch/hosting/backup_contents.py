@@ -9,14 +9,14 @@ from typing import cast
 
 import msgspec
 
+from cyme.base.formats.backup_format import FILES, RECORDS, SETTINGS, Member
+from cyme.base.greenlets.threads import in_thread
 from cyme.branch import directory as names
 from cyme.branch.registry import ADMIN_TOKEN_FILE
-from cyme.formats.backup_format import FILES, RECORDS, SETTINGS, Member
-from cyme.greenlets.threads import in_thread
+from cyme.branch.settings import Loaded, shared_dir
 from cyme.hosting.cluster.codec import calls
 from cyme.hosting.cluster.secret import read_secret
 from cyme.models.records import Record
-from cyme.settings import Loaded, shared_dir
 
 #: The files that a restore gets as they are.
 COPIED = (

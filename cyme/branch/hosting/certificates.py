@@ -21,12 +21,12 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from cyme.api.browsers import LOOPBACK_HOSTS
+from cyme.api.http.server import context_of
+from cyme.base.text.urls import ANY_HOST, CLUSTER_SERVER_NAME
 from cyme.branch.binding import host_names
+from cyme.branch.settings import Settings
 from cyme.hosting.cluster.authority import Authority
 from cyme.hosting.cluster.sockets.endpoints import EVERYWHERE
-from cyme.http.server import context_of
-from cyme.settings import Settings
-from cyme.text.urls import ANY_HOST, CLUSTER_SERVER_NAME
 from cyme.worker_protocol import linux
 
 #: A certificate is valid for this long, and is renewed after half of that time, in seconds.

@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 
 from gevent.threadpool import ThreadPool
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.urls import authority_of, host_and_port, is_loopback
 from cyme.branch.base import Base
 from cyme.branch.binding import is_exposed
 from cyme.branch.cluster_memory import ClusterMemory
@@ -18,6 +20,7 @@ from cyme.branch.hosting.certificates import Subject
 from cyme.branch.hosting.membership.keys import KeyFollower, open_keyring
 from cyme.branch.hosting.membership.lookout import Lookout
 from cyme.branch.lone_watch import has_neighbour
+from cyme.branch.settings import Settings
 from cyme.errors import (
     DuplicateBranch,
     ProtocolError,
@@ -26,7 +29,6 @@ from cyme.errors import (
     StorageUnavailable,
     TooLarge,
 )
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.cluster.authority import is_successor
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.driver import Driver
@@ -43,8 +45,6 @@ from cyme.models.branches import BranchInfo
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
-from cyme.settings import Settings
-from cyme.text.urls import authority_of, host_and_port, is_loopback
 
 logger = logging.getLogger(__name__)
 

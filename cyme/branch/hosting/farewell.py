@@ -14,12 +14,12 @@ import zmq
 
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.hosting.membership.keys import open_keyring
+from cyme.branch.settings import Settings
 from cyme.errors import OwnerUnreachable
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.protocol.messages import Farewell, Sender
 from cyme.hosting.cluster.sockets.curve import Keys
 from cyme.models.records import BranchId
-from cyme.settings import Settings
 
 #: The wait for a confirmation, in seconds. It exceeds the silence after which the others believe
 #: that a killed branch has ended.

@@ -20,6 +20,11 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
+from cyme.api.service.hosting.parts import HostingParts
+from cyme.api.service.hosting.service import HostingService
+from cyme.api.service.service import Service
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.words import listed
 from cyme.branch.directory import (
     ADOPTIONS_FILE,
     WORKERS_DIR,
@@ -36,26 +41,21 @@ from cyme.branch.hosting.membership.own_address import (
 from cyme.branch.hosting.supervision import open_restore_check, start_supervisor
 from cyme.branch.hosting.worker_lines import WorkerLines, secrets_in_records
 from cyme.branch.hosting_binding import OwnWorkers
+from cyme.branch.settings import Loaded
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.queues.namespaces import identify_namespaces
 from cyme.errors import StartupError, StorageUnavailable
-from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.features.diagnosis.rules.observations import observed
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.adoption.file import AdoptionFile
 from cyme.hosting.adoption.foreign_workers import LocalForeignWorkers
 from cyme.hosting.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.hosting.supervisor.celery_multi.stacks import read_stacks
 from cyme.hosting.supervisor.supervisor import Supervisor
 from cyme.hosting.supervisor.turns import RestartTurns
-from cyme.monitoring.measures import BranchMeasures
-from cyme.service.hosting.parts import HostingParts
-from cyme.service.hosting.service import HostingService
-from cyme.service.service import Service
-from cyme.settings import Loaded
-from cyme.text.words import listed
 from cyme.values import asdict, replace
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
+from cyme.watching.diagnosis.rules.observations import observed
+from cyme.watching.vitals.measures import BranchMeasures
 
 logger = logging.getLogger(__name__)
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from functools import partial
 
+from cyme.api.service.service import Service
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.branch.base import Base
 from cyme.branch.directory import CHANNELS_DIR
 from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.control.returns import MessageReturns
-from cyme.features.reachability import brokers as reachability
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.backups.loop import RestoreCheck
 from cyme.hosting.supervisor.orphans import OrphanWorkers
 from cyme.models.records import BranchId, Broker
-from cyme.service.service import Service
+from cyme.watching.reachability import brokers as reachability
 
 
 def start_loops(watching: WatchingHalf, restore_check: RestoreCheck) -> None:

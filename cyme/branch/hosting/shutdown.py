@@ -19,16 +19,16 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.branch.directory import LOCK_FILE, WORKERS_DIR, BranchDirectory
 from cyme.branch.options import options, split
+from cyme.branch.settings import read_settings, shared_dir
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.brokers.embedded.idle import RENDEZVOUS
 from cyme.errors import CymeError, DirectoryLocked, StartupError
 from cyme.hosting.supervisor.celery_multi.known_workers import KnownWorkers
 from cyme.hosting.supervisor.celery_multi.processes import Processes
 from cyme.models.workers import Process
-from cyme.settings import read_settings, shared_dir
-from cyme.text.words import listed
 
 #: After TERM or INT, the branch and then the workers have this long to end, in seconds.
 HURRY_S = 30.0

@@ -8,9 +8,8 @@ import time
 from functools import partial
 from math import inf
 
-from cyme.application.autoreload import Autoreload
-from cyme.application.code_monitor import CodeMonitor
-from cyme.application.specs import WorkerDefaults
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.words import listed
 from cyme.branch.access import AnySurveys
 from cyme.branch.base import LOGS_PERIOD_S
 from cyme.branch.directory import (
@@ -22,11 +21,14 @@ from cyme.branch.directory import (
 )
 from cyme.branch.hosting.cluster_setup import ClusterSetup
 from cyme.branch.machine import LocalMachine
+from cyme.branch.settings import Settings
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.branch.watching_half import WatchingHalf
 from cyme.brokers.control.listening import connected_branches
+from cyme.controller.application.autoreload import Autoreload
+from cyme.controller.application.code_monitor import CodeMonitor
+from cyme.controller.application.specs import WorkerDefaults
 from cyme.controller.embedded import EmbeddedApps
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.backups.loop import RestoreCheck
 from cyme.hosting.cluster.liveness_check import LivenessCheck
 from cyme.hosting.supervisor.celery_multi.log_rotation import LogLimits
@@ -41,8 +43,6 @@ from cyme.hosting.supervisor.stalls import StallMonitor
 from cyme.hosting.supervisor.substitutes import Substitutes
 from cyme.hosting.supervisor.supervisor import Supervisor
 from cyme.hosting.supervisor.turns import RestartTurns
-from cyme.settings import Settings
-from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)
 

@@ -10,8 +10,10 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.branch.options import options, split
 from cyme.branch.registry import SERVICE_STATE_DIR, RunningBranch, running
+from cyme.branch.settings import Loaded, read_settings, shared_dir, worker_environment
 from cyme.client.addresses import address_of
 from cyme.client.calls import LOAD_TIMEOUT_S, Calls
 from cyme.client.connections import Connections
@@ -19,8 +21,6 @@ from cyme.client.info import Info
 from cyme.client.messages import path_of
 from cyme.errors import NotFound, SettingsError, StartupError, worded
 from cyme.interpreter import as_user
-from cyme.settings import Loaded, read_settings, shared_dir, worker_environment
-from cyme.text.words import listed
 from cyme.worker_protocol import linux
 
 #: These variables describe the caller's terminal, which the branch does not have.

@@ -16,16 +16,16 @@ from typing import Final
 import gevent
 from gevent.lock import BoundedSemaphore
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.text.masking import masked_text
 from cyme.branch.logs import without_secrets
 from cyme.errors import InvalidRequest
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.supervisor.celery_multi.log_rotation import LogLimits, tend
 from cyme.hosting.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.models.latest import Latest
 from cyme.models.worker_log import LogPosition
 from cyme.store.records import RecordStore
-from cyme.text.masking import masked_text
 
 LOG_READ_PERIOD_S: Final = 0.5
 #: This many present and earlier secrets of each instance are masked.

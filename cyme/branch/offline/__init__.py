@@ -21,6 +21,9 @@ from pathlib import Path
 from typing import Any, cast
 
 from cyme.api.app import create_app
+from cyme.api.service.hosting.parts import HostingParts
+from cyme.api.service.parts import Parts
+from cyme.base.text.decoding import decoded
 from cyme.branch.default_broker import LAST_RESORT
 from cyme.branch.directory import (
     BACKUPS_DIR,
@@ -45,14 +48,12 @@ from cyme.branch.offline.stand_ins import (
     unsupported,
 )
 from cyme.branch.registry import running
+from cyme.branch.settings import Settings, read_settings, shared_dir
 from cyme.branch.system_clock import SystemClock
 from cyme.branch.tokens import TokenFile
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.client import Client
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
-from cyme.events.log import Journal
-from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.tokens.shared import SharedTokens
 from cyme.hosting.adoption.file import AdoptionFile
 from cyme.hosting.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.hosting.supervisor.celery_multi.workers import CeleryMulti
@@ -62,12 +63,11 @@ from cyme.models.application import no_application
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.peers import Peers
-from cyme.service.hosting.parts import HostingParts
-from cyme.service.parts import Parts
-from cyme.settings import Settings, read_settings, shared_dir
 from cyme.store.database.store import Database
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
-from cyme.text.decoding import decoded
+from cyme.watching.cancelling.file import CancelledTasks
+from cyme.watching.tokens.shared import SharedTokens
 
 CLOSE_TIMEOUT_S = 10.0
 RESERVE_TIMEOUT_S = 10.0

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NoReturn
 
-from cyme.application.first_targets import FirstTargets
-from cyme.application.specs import explicit_spec
+from cyme.api.service.hosting.parts import HostingParts
+from cyme.api.service.hosting.service import HostingService
+from cyme.api.service.parts import Parts
+from cyme.api.service.service import Service
+from cyme.base.clock import Clock
+from cyme.branch.settings import Settings
+from cyme.controller.application.first_targets import FirstTargets
+from cyme.controller.application.specs import explicit_spec
 from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
 from cyme.hosting.supervisor.celery_multi.workers import CeleryMulti
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
-from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import Process, WorkerProgress
-from cyme.service.hosting.parts import HostingParts
-from cyme.service.hosting.service import HostingService
-from cyme.service.parts import Parts
-from cyme.service.service import Service
-from cyme.settings import Settings
 from cyme.store.records import RecordStore
 
 #: The least time between two searches for workers, in seconds. A search scans all processes.

@@ -16,15 +16,15 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
+from cyme.base.text.urls import MASK, masked, secrets_in
 from cyme.branch import directory as names
 from cyme.brokers.keys import broker_key
-from cyme.events.writer import LOG_FILE
-from cyme.features.audit.file import AUDIT_FILE
 from cyme.models.records import Broker
-from cyme.monitoring.accounts.storage import ERRORS_FILE
-from cyme.monitoring.history.schema import connect_to_read
 from cyme.store.files import replace_file
-from cyme.text.urls import MASK, masked, secrets_in
+from cyme.store.journal.writer import LOG_FILE
+from cyme.watching.accounts.storage import ERRORS_FILE
+from cyme.watching.audit.file import AUDIT_FILE
+from cyme.watching.history.schema import connect_to_read
 
 TOKEN_FILES: Final = (names.TOKENS_FILE, names.CLUSTER_TOKENS_FILE)
 DATABASES: Final = (names.DATABASE_FILE, AUDIT_FILE)

@@ -32,11 +32,11 @@ from cyme.branch.storing.tables import (
     Table,
     merged,
 )
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.history import rows, schema, volume_file
-from cyme.monitoring.history.columns import id_text
-from cyme.monitoring.history.writer import DAY_S, check_room
-from cyme.monitoring.missing_periods import Reason
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.history import rows, schema, volume_file
+from cyme.watching.history.columns import id_text
+from cyme.watching.history.missing_periods import Reason
+from cyme.watching.history.writer import DAY_S, check_room
 
 #: About this many rows of a table are sent or loaded at once. A batch of the history fits.
 PAGE_ROWS: Final = 6_000

@@ -17,17 +17,17 @@ from gevent.lock import BoundedSemaphore
 from gevent.threadpool import ThreadPool
 from gevent.util import wrap_errors
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
 from cyme.branch.directory import TASKS_FILE
+from cyme.branch.settings import Settings
 from cyme.branch.storing import files
 from cyme.branch.storing.index import PAGE_ROWS, Index
 from cyme.branch.storing.server import BRIEF_S, LONG_S, Server, Stored
 from cyme.branch.storing.tables import ATTEMPTS, SPANS, TASKS, TOTALS, Changes, Table
 from cyme.errors import StartupError, StorageUnavailable
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.monitoring.history.writer import DAY_S
-from cyme.monitoring.missing_periods import Reason, Span
-from cyme.runtime.timers import timer_s
-from cyme.settings import Settings
+from cyme.watching.history.missing_periods import Reason, Span
+from cyme.watching.history.writer import DAY_S
 
 logger = logging.getLogger(__name__)
 

@@ -18,13 +18,13 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.types.json import set_json_loads
 
+from cyme.base.runtime.timers import timer_s
+from cyme.base.text.urls import masked
 from cyme.branch.storing.migrations import MIGRATIONS
 from cyme.branch.storing.tables import Changes, Table
 from cyme.errors import DatabaseUnusable, SchemaTooNew, SettingsError, StorageUnavailable
-from cyme.runtime.timers import timer_s
 from cyme.store.database.faults import first_line
 from cyme.store.database.servers import Postgres
-from cyme.text.urls import masked
 
 #: Another watch takes over a lease that was not renewed for this many seconds.
 LEASE_S: Final = timer_s(10.0)

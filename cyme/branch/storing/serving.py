@@ -17,10 +17,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
+from cyme.base.greenlets.threads import in_thread
 from cyme.branch.directory import TASKS_FILE, BranchDirectory
 from cyme.branch.offline_tokens import DirectoryTokens
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.second_watch import DIRECTORY_CHECK_PERIOD_S, SecondWatch
+from cyme.branch.settings import Loaded
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.signals import Signals
 from cyme.branch.storing import files
@@ -34,12 +37,9 @@ from cyme.errors import (
     DirectoryUnusable,
     StorageUnavailable,
 )
-from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.greenlets.threads import in_thread
-from cyme.monitoring.history.volume_store import COPIES_DIR
-from cyme.settings import Loaded
 from cyme.store.interfaces import OutsideStore
 from cyme.values import replace
+from cyme.watching.history.volume_store import COPIES_DIR
 
 logger = logging.getLogger(__name__)
 

@@ -12,13 +12,13 @@ import sqlite3
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cyme.monitoring.attempts.fields import Kind
-from cyme.monitoring.attempts.snapshot import FIELDS, TaskSnapshot
-from cyme.monitoring.history import performance, rows
-from cyme.monitoring.history.columns import DUE, UNDER_WAY, id_text, selected
-from cyme.monitoring.history.schema import LISTED_IDS, listed_ids
-from cyme.monitoring.listing.merging import completed
-from cyme.monitoring.positions import ID_BITS
+from cyme.watching.attempts.fields import Kind
+from cyme.watching.attempts.snapshot import FIELDS, TaskSnapshot
+from cyme.watching.history import performance, rows
+from cyme.watching.history.columns import DUE, UNDER_WAY, id_text, selected
+from cyme.watching.history.schema import LISTED_IDS, listed_ids
+from cyme.watching.listing.merging import completed
+from cyme.watching.listing.positions import ID_BITS
 
 Rows = Sequence[Sequence[Any]]
 
@@ -53,7 +53,7 @@ _AT: Final = _OF_POSITION.format("tasks.position")
 _UUID_PARTS: Final = ((1, 4), (5, 2), (7, 2), (9, 2), (11, 6))
 _UUID: Final = " || '-' || ".join(f"hex(substr({{0}}, {at}, {size}))" for at, size in _UUID_PARTS)
 
-#: The reverse of ``cyme.monitoring.history.columns``, for each kind of field.
+#: The reverse of ``cyme.watching.history.columns``, for each kind of field.
 _VALUES: Final[Mapping[Kind, str]] = {
     Kind.TEXT: "{}",
     Kind.COUNT: "{}",

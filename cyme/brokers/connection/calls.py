@@ -22,10 +22,10 @@ import gevent
 import redis
 from gevent.lock import BoundedSemaphore
 
+from cyme.base.text.urls import MASK, secrets_in
 from cyme.brokers.connection.latency import latency_of
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded, FailureKind
 from cyme.models.records import Broker
-from cyme.text.urls import MASK, secrets_in
 
 logger = logging.getLogger(__name__)
 

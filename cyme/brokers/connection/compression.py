@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from kombu import compression
 
-from cyme.formats.compressed import inflated, within
+from cyme.base.formats.compressed import inflated, within
 
 UNPACKED_MESSAGE_BYTES_MAX: Final = 128 * 1024 * 1024
 

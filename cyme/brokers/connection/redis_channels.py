@@ -20,11 +20,11 @@ from typing import Any
 import msgspec
 import redis
 
+from cyme.base.greenlets.cooperation import give_way
 from cyme.brokers.connection.redis_layouts import Layouts, reply_lists
 from cyme.brokers.connection.redis_pauses import PatientConnection
 from cyme.brokers.connection.serializers import json_in
 from cyme.brokers.priorities import Layout, layout_in
-from cyme.greenlets.cooperation import give_way
 
 #: A blocking read lasts at most and at least this many seconds. Redis takes 0 for no limit.
 BLOCKING_READ_TIMEOUT_S = 1

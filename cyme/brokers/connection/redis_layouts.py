@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import redis
 
+from cyme.base.text.words import counted
 from cyme.brokers.connection.redis_lists import filled_lists, oldest_messages
 from cyme.brokers.connection.redis_scans import Scan, literal
 from cyme.brokers.keys import broker_key
@@ -45,7 +46,6 @@ from cyme.models.broker import REDIS
 from cyme.models.inspection import DEFAULT_QUEUE
 from cyme.models.latest import Latest
 from cyme.models.records import Broker
-from cyme.text.words import counted
 from cyme.worker_protocol.sessions.store import list_key
 
 BINDINGS: Final = "_kombu.binding."

@@ -16,9 +16,9 @@ import msgspec
 from kombu.utils.json import loads
 from msgspec import Struct
 
+from cyme.base.text.decoding import may_be_unstorable, storable
 from cyme.errors import NotSupported
 from cyme.models.records import Broker
-from cyme.text.decoding import may_be_unstorable, storable
 
 #: The oldest pickle protocol that Celery's workers receive.
 _PICKLE_PROTOCOL = 2

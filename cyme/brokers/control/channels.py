@@ -14,11 +14,11 @@ from typing import IO, Final
 
 from gevent import socket
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.text.decoding import storable
 from cyme.brokers.relay import Command
 from cyme.errors import InvalidRequest
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.threads import in_thread
-from cyme.text.decoding import storable
 from cyme.worker_protocol import linux
 from cyme.worker_protocol.local_channel import (
     CONTROL,

@@ -20,6 +20,9 @@ from typing import Final
 import gevent
 from msgspec import Struct
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask, aligned
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.serializers import (
     Decode,
@@ -34,9 +37,6 @@ from cyme.brokers.control.held_commands import HeldCommand, HeldCommands
 from cyme.brokers.control.mailbox import NAMESAKES_MAX
 from cyme.brokers.surveys import AlarmFollower
 from cyme.errors import CymeError
-from cyme.greenlets.periodic_task import PeriodicTask, aligned
-from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.clock import Clock
 from cyme.models.latest import Latest
 from cyme.models.records import Broker
 from cyme.worker_protocol.commands import ANSWER_IN, READS_OWN_TYPES

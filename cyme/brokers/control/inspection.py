@@ -19,6 +19,7 @@ import redis
 from gevent.lock import BoundedSemaphore
 from kombu import Connection
 
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.brokers.answers import QUESTIONS, answer_of, task_list
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import CLOSE_TIMEOUT_S, connection_to, temporary_connection
@@ -49,7 +50,6 @@ from cyme.brokers.control.stored_results import stored_results
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import delivered_ids, unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError, FailureKind
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import (
     Failure,
     Holding,

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping, Sequence
 
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.brokers.answers import (
     answer_of,
     held_tasks,
@@ -19,7 +20,6 @@ from cyme.brokers.connection.serializers import Serialize
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.mailbox import PendingCommand, questions, usable_replies
 from cyme.brokers.interfaces import ProbeOf
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.inspection import Holding
 from cyme.models.records import Broker
 from cyme.models.scaling import WorkerLoad

@@ -23,15 +23,15 @@ from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 from msgspec import Struct, field
 
+from cyme.base.greenlets.cooperation import give_way
+from cyme.base.text.decoding import storable
 from cyme.brokers.answers import FRAGILE, QUESTIONS
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import connect, leave
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.connection.redis_channels import ListReader
 from cyme.brokers.connection.serializers import Decode, Serialized, read, written
-from cyme.greenlets.cooperation import give_way
 from cyme.models.records import Broker
-from cyme.text.decoding import storable
 from cyme.worker_protocol.commands import ALSO, ANSWER_IN, BRIEF, READS_OWN_TYPES
 
 logger = logging.getLogger(__name__)

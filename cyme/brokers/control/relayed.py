@@ -12,6 +12,7 @@ from urllib.parse import unquote
 
 from kombu import Connection
 
+from cyme.base.greenlets.gather import for_all
 from cyme.brokers.connection.serializers import by_stock_serializer
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -21,7 +22,6 @@ from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.interfaces import ProbeOf
 from cyme.brokers.relay import Relay
 from cyme.errors import CymeError
-from cyme.greenlets.gather import for_all
 from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
 from cyme.values import replace

@@ -28,13 +28,13 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.threads import in_thread
 from cyme.brokers.control.channels import open_plain
 from cyme.brokers.keys import Access, channel_name
 from cyme.brokers.relay import Relay
 from cyme.errors import DeadlineExceeded
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.models.records import Broker
 from cyme.worker_protocol.commands import RETURNED_EVENT
 from cyme.worker_protocol.handles import Handle, Journal, boot_id, line_of, lock_of

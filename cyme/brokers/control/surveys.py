@@ -15,6 +15,7 @@ from typing import Any, TypeGuard, TypeVar
 
 import msgspec
 
+from cyme.base.greenlets.cooperation import cooperatively
 from cyme.brokers.answers import (
     announcement,
     broker_faults,
@@ -61,7 +62,6 @@ from cyme.brokers.control.passages import Passages, deliveries
 from cyme.brokers.control.readiness import is_ready
 from cyme.brokers.control.strays import other_mailboxes
 from cyme.errors import BrokerUnavailable, still_loading
-from cyme.greenlets.cooperation import cooperatively
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import HeldTask, Holding
 from cyme.models.names import worker_id_of

@@ -10,6 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
+from cyme.base.text.arguments import VALUE_CHARS_MAX, Unmasked
+from cyme.base.text.values import cut
 from cyme.brokers.events.exceptions import exception_of
 from cyme.brokers.events.own_states import own_state
 from cyme.brokers.events.raw_events import RawEvent, RawStatement
@@ -38,8 +40,6 @@ from cyme.models.task_events import (
     url_in,
     why_returned,
 )
-from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked
-from cyme.text.values import cut
 from cyme.worker_protocol.additions import STATED_QUEUES_MAX
 from cyme.worker_protocol.cancelled_ids import is_tombstone
 from cyme.worker_protocol.commands import (

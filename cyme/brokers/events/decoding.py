@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 import msgpack
 import msgspec
 
+from cyme.base.text.decoding import storable
 from cyme.brokers.events.conversion import Senders, event_of, is_own_type
 from cyme.brokers.events.own_states import own_fields
 from cyme.brokers.events.raw_events import RawEvent, salvaged
@@ -25,7 +26,6 @@ from cyme.models.task_events import (
     TaskEvent,
     WorkerEvent,
 )
-from cyme.text.decoding import storable
 
 T = TypeVar("T")
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from cyme.base.text.arguments import EXCEPTION_CHARS_MAX
+from cyme.base.text.values import cut
 from cyme.brokers.events.raw_events import RawEvent
 from cyme.models.task_events import EXPIRED, WAITS, chain_in
-from cyme.text.arguments import EXCEPTION_CHARS_MAX
-from cyme.text.values import cut
 
 #: The gate reads more of an exception than it keeps, so that it sees a secret whole.
 READ_CHARS_MAX: Final = 3 * EXCEPTION_CHARS_MAX

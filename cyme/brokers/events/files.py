@@ -9,12 +9,12 @@ from typing import Final
 
 import gevent
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.events.intake import Intake
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import EVENTS_PERIOD_S, Relay
-from cyme.greenlets.gather import for_all
 from cyme.models.records import BranchId, Broker
-from cyme.runtime.timers import timer_s
 from cyme.worker_protocol.local_channel import DROPPED, EVENTS
 
 #: Seconds between two reads of a branch: after it had events, while it has instances of the app,

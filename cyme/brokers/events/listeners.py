@@ -9,6 +9,7 @@ from typing import Final
 import gevent
 from amqp.exceptions import AccessRefused, PreconditionFailed
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.brokers.connection.calls import reason_of
 from cyme.brokers.connection.latency import latency_of
 from cyme.brokers.events.amqp import EventQueue
@@ -19,7 +20,6 @@ from cyme.brokers.events.redis_protocol import ErrorReply
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import EventSink
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.broker import REDIS
 from cyme.models.records import Broker
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from cyme.base.text.arguments import Unmasked
+from cyme.base.text.values import cut
 from cyme.models.task_events import UUID_CHARS_MAX, OwnState
-from cyme.text.arguments import Unmasked
-from cyme.text.values import cut
 
 PROGRESS_CHARS_MAX: Final = 1_000
 

@@ -16,6 +16,7 @@ from typing import Final
 
 import gevent
 
+from cyme.base.greenlets.cooperation import give_way
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import (
     connect,
@@ -28,7 +29,6 @@ from cyme.brokers.queues.amqp_pass import (
 from cyme.brokers.queues.messages import PAGE
 from cyme.brokers.queues.redis_pass import RedisReader
 from cyme.brokers.surveys import EVERY_MESSAGE, Needed, Peek, QueuePass
-from cyme.greenlets.cooperation import give_way
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker

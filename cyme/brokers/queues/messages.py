@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import msgspec
 
+from cyme.base.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
+from cyme.base.text.values import CUT, cut
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import Needed
 from cyme.models.open_tasks import OpenTask
-from cyme.text.arguments import VALUE_CHARS_MAX, Unmasked, arguments_in
-from cyme.text.values import CUT, cut
 
 #: A pass reads this many messages, and then lets other greenlets run.
 PAGE: Final = 100

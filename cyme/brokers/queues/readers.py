@@ -16,6 +16,7 @@ from typing import Any
 import redis
 from amqp.exceptions import ChannelError, NotFound
 
+from cyme.base.text.arguments import arguments_in
 from cyme.brokers.connection.calls import kind_of
 from cyme.brokers.connection.redis_layouts import learn, lists_of
 from cyme.brokers.connection.redis_lists import (
@@ -29,7 +30,6 @@ from cyme.brokers.moments import moment_of
 from cyme.errors import FailureKind
 from cyme.models.broker import RABBITMQ, REDIS, BrokerKind
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
-from cyme.text.arguments import arguments_in
 from cyme.worker_protocol.depths import depth_of
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.redis import evaluate

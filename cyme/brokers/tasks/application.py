@@ -22,6 +22,9 @@ from gevent import socket
 from gevent.lock import BoundedSemaphore
 from gevent.select import select
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.text.masking import masked_text, secrets_of
 from cyme.brokers.connection.calls import is_login_refused
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
@@ -33,10 +36,8 @@ from cyme.errors import (
     WorkerStartFailed,
     still_loading,
 )
-from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter, Program, are_unchanged
 from cyme.models.application import ApplicationSource
-from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
     BeatSchedule,
     Preparation,
@@ -45,7 +46,6 @@ from cyme.models.prepared_tasks import (
     beat_schedule_of,
 )
 from cyme.models.tasks import ChordRefusal, KeptChord, TaskRequest
-from cyme.text.masking import masked_text, secrets_of
 from cyme.values import asdict
 
 _PROGRAM = ("--program", "cyme.inside.programs.sender.main")

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 
 import gevent
 
+from cyme.base.clock import Clock
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.connection_cache import ConnectionCache
 from cyme.brokers.tasks.resident import ResidentApplication
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
-from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import AppCode
 
 

@@ -14,11 +14,11 @@ import msgspec
 from kombu.compression import decompress
 from kombu.utils.json import loads
 
+from cyme.base.greenlets.late_import import late_import
+from cyme.base.text.urls import MASK
 from cyme.brokers.task_interfaces import Corrected
 from cyme.errors import InvalidRequest
-from cyme.greenlets.late_import import late_import
 from cyme.models.tasks import CallShape
-from cyme.text.urls import MASK
 from cyme.worker_protocol.arguments import HEADER_CHARS_MAX, is_same_text
 
 #: Decoding a larger body would block the event loop.

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 import gevent
 
+from cyme.base.greenlets.gather import for_all
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.corrected_messages import corrected_copy
@@ -18,7 +19,6 @@ from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import readdressed
 from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.errors import BrokerRefused, BrokerUnavailable
-from cyme.greenlets.gather import for_all
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import KeptDetails

@@ -21,6 +21,9 @@ from typing import Any
 
 import gevent
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.late_import import late_import
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.brokers.connection.declarations import declaration_of
 from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
@@ -37,12 +40,9 @@ from cyme.brokers.tasks.routes import TaskRoute
 from cyme.brokers.tasks.sender import TaskSender
 from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError
-from cyme.greenlets.late_import import late_import
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from cyme.models.broker import REDIS
-from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
     AppCode,
     BeatSchedule,

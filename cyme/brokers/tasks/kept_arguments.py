@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 
 from kombu.utils.json import loads
 
-from cyme.greenlets.late_import import late_import
-from cyme.text.arguments import Unmasked, arguments_in
+from cyme.base.greenlets.late_import import late_import
+from cyme.base.text.arguments import Unmasked, arguments_in
 from cyme.worker_protocol.arguments import HEADER_CHARS_MAX, is_same_text
 
 #: Decoding a larger body would block the event loop.

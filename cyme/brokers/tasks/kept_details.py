@@ -6,10 +6,10 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from cyme.base.text.arguments import arguments_in
 from cyme.brokers.tasks.corrected_messages import Message, shape_of
 from cyme.brokers.tasks.kept_arguments import whole_arguments
 from cyme.models.tasks import KeptChord, KeptDetails
-from cyme.text.arguments import arguments_in
 
 
 def kept_details(

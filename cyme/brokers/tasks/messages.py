@@ -10,11 +10,11 @@ from typing import Any
 
 from kombu import Queue as Declaration
 
+from cyme.base.text.urls import masked
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.moments import moment_of
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.tasks import SENT_AT_HEADER, SendOptions, TaskRequest, WebhookRequest
-from cyme.text.urls import masked
 from cyme.worker_protocol.failed_tasks import ROUTE_HEADER
 
 TASK = "cyme.tasks.webhook"

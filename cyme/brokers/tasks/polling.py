@@ -9,13 +9,13 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.urls import masked
 from cyme.brokers.tasks.outcomes import outcome_of
 from cyme.brokers.tasks.waiters import ResultWaiter, ResultWaiters
 from cyme.errors import BrokerUnavailable
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
 from cyme.models.tasks import PENDING, TaskOutcome
-from cyme.text.urls import masked
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)

@@ -21,6 +21,8 @@ from kombu import Queue as Declaration
 from kombu.message import Message
 from kombu.utils.functional import LRUCache
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.brokers.connection.calls import answering, unavailable
 from cyme.brokers.connection.connections import (
     CLOSE_TIMEOUT_S,
@@ -32,8 +34,6 @@ from cyme.brokers.connection.connections import (
 from cyme.brokers.tasks.outcomes import UNREADABLE_PAYLOAD, outcome_of, refused_payload
 from cyme.brokers.tasks.waiters import ResultWaiter, ResultWaiters
 from cyme.errors import BrokerUnavailable, CymeError, TooLarge
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import PENDING, TaskOutcome

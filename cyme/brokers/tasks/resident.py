@@ -12,10 +12,10 @@ from typing import Final
 
 from gevent.lock import BoundedSemaphore
 
+from cyme.base.clock import Clock
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.errors import STILL_LOADING, BrokerUnavailable, still_loading
 from cyme.models.application import ApplicationSource
-from cyme.models.clock import Clock
 
 logger = logging.getLogger(__name__)
 

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from cyme.base.greenlets.gather import for_all
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.relay import Relay
 from cyme.errors import BrokerUnavailable
-from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
 from cyme.worker_protocol.local_channel import RESULTS
 

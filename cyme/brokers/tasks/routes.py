@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 
 from msgspec import Struct
 
+from cyme.base.clock import Clock
 from cyme.brokers.relay import Relay
 from cyme.brokers.task_interfaces import FailedTasks
 from cyme.brokers.tasks.failed_tasks import failed_tasks
@@ -16,7 +17,6 @@ from cyme.brokers.tasks.relayed_sender import RelayedSender
 from cyme.brokers.tasks.replies import KeptResults, ReplyResults
 from cyme.brokers.tasks.result_files import ResultFiles
 from cyme.brokers.tasks.sender import TaskSender
-from cyme.models.clock import Clock
 from cyme.models.records import Broker
 
 

@@ -24,6 +24,7 @@ from kombu import Connection, Producer
 from kombu import Queue as Declaration
 from kombu.transport.native_delayed_delivery import calculate_routing_key, level_name
 
+from cyme.base.clock import Clock
 from cyme.brokers.connection.calls import BLOCKED, answering, unavailable
 from cyme.brokers.connection.connections import (
     CLOSE_TIMEOUT_S,
@@ -38,7 +39,6 @@ from cyme.brokers.moments import moment_of
 from cyme.brokers.tasks.messages import FANOUT
 from cyme.errors import BrokerRefused, BrokerUnavailable, CymeError, FailureKind
 from cyme.models.broker import RABBITMQ
-from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import TTL_PROPERTY, PreparedTask
 from cyme.models.records import Broker
 from cyme.values import replace

@@ -16,12 +16,12 @@ from typing import Any
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from cyme.base.formats.compressed import UnpacksTooLarge
+from cyme.base.greenlets.late_import import late_import
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.tasks.outcomes import refused_payload
 from cyme.brokers.urls import result_url, settled, with_absolute_paths
 from cyme.errors import BrokerUnavailable, NotSupported
-from cyme.formats.compressed import UnpacksTooLarge
-from cyme.greenlets.late_import import late_import
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
 from cyme.worker_protocol.other_user import HOME_VARIABLE

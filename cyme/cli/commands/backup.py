@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.session import CommandSession
 from cyme.cli.text import figures
 from cyme.client.errors import ClientError
-from cyme.text.words import counted
 
 
 @command(

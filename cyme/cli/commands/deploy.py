@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import does
 from cyme.cli import kinds, performance, releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.local_paths import with_absolute_paths
@@ -16,7 +17,6 @@ from cyme.cli.printing import print_rows
 from cyme.cli.reading import row_of
 from cyme.cli.session import CommandSession
 from cyme.client.replies.releases import ReleaseInfo
-from cyme.text.words import does
 
 RELEASE_OPTIONS = together(
     option(

@@ -387,7 +387,7 @@ def _runs(session: CommandSession, row: ScheduleInfo) -> Iterator[str]:
 
 def _zone_named(name: str) -> tzinfo | None:
     """Return a time zone, or None if this machine does not know it."""
-    from cyme.features.schedules.rules.zones import zone_named  # noqa: PLC0415 - only for schedules
+    from cyme.watching.schedules.rules.zones import zone_named  # noqa: PLC0415 - only for schedules
 
     try:
         return zone_named(name)

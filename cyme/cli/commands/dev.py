@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import click
 
+from cyme.base.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import command, option
 from cyme.cli.session import CommandSession
 from cyme.errors import InvalidRequest
-from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 
 @command(

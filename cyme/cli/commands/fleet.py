@@ -8,6 +8,8 @@ from pathlib import Path
 
 import click
 
+from cyme.base.runtime.windows import IS_WINDOWS
+from cyme.base.text.repeated_options import values_of
 from cyme.cli import actions, environment, last_queue, scaler, waiting
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_text, read_variables
@@ -22,8 +24,6 @@ from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Fleet, FleetFault, InvalidFleet, Kind, Plan, Prune
 from cyme.client.fleet.procfile import as_procfile
-from cyme.runtime.windows import IS_WINDOWS
-from cyme.text.repeated_options import values_of
 
 _PAINTS = {"+": Paint.GOOD, "-": Paint.BAD, "~": Paint.BUSY}
 

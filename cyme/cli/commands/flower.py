@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import click
 
+from cyme.base.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.cli import environment, main
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.start import watch_environment
 from cyme.cli.given import given_in
 from cyme.cli.options import Command
-from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 
 _HELP = (
     "Run in place of 'celery flower': monitor the workers of a broker, and serve Cyme's page with "

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli import kinds
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, Exit
@@ -36,7 +37,6 @@ from cyme.client.info import TypedInfo
 from cyme.client.replies.cluster import MissingPeriodInfo
 from cyme.client.replies.tasks import SeenTaskInfo
 from cyme.client.task_methods import TASKS_IN_A_PAGE_MAX
-from cyme.text.words import did_you_mean
 
 #: States of instances, branches and tasks, for a shell to complete.
 _STATES = (

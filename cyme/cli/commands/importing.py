@@ -8,9 +8,13 @@ from pathlib import Path
 
 import click
 
+from cyme.base.text.words import first_few
 from cyme.cli import environment
 from cyme.cli.commands.fleet import variables_text, write_file
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.importing.files import Format
+from cyme.cli.importing.fleets import Imported, import_files
+from cyme.cli.importing.services import Unreadable, absolute
 from cyme.cli.options import command, option
 from cyme.cli.project.interpreters import find_python
 from cyme.cli.project.reading import Purpose, Request, read_project, source
@@ -18,10 +22,6 @@ from cyme.cli.project.table_text import table_lines
 from cyme.cli.project.tree import search
 from cyme.cli.session import CommandSession
 from cyme.client.replies.workers import RunningWorkerInfo
-from cyme.importing.files import Format
-from cyme.importing.fleets import Imported, import_files
-from cyme.importing.services import Unreadable, absolute
-from cyme.text.words import first_few
 from cyme.values import replace
 
 #: A note names at most this many of the services that it concerns.

@@ -6,6 +6,9 @@ from collections.abc import Collection
 
 import click
 
+from cyme.base.text.invitations import Guest, invitation_in, is_invitation
+from cyme.base.text.urls import CLUSTER_SERVER_NAME
+from cyme.base.text.words import counted
 from cyme.cli import environment
 from cyme.cli.commands.context import checked_address, from_anywhere
 from cyme.cli.exits import BadUsage
@@ -19,9 +22,6 @@ from cyme.client.client import Client
 from cyme.client.connections import Connections
 from cyme.client.contexts import Config, Context, read_config
 from cyme.client.pinning import pinned
-from cyme.text.invitations import Guest, invitation_in, is_invitation
-from cyme.text.urls import CLUSTER_SERVER_NAME
-from cyme.text.words import counted
 from cyme.values import replace
 
 _DEFAULT_NAME = "default"

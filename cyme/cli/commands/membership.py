@@ -6,6 +6,7 @@ import time
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import OUTPUT, YES, command, option
 from cyme.cli.printing import print_data
@@ -14,7 +15,6 @@ from cyme.client.errors import ConnectionFailed, Timeout
 from cyme.client.pinning import pinned
 from cyme.client.replies.cluster import AddressInfo, RotationInfo, RotationPlanInfo
 from cyme.errors import Unavailable
-from cyme.text.words import listed
 
 #: The cluster has this long to find out which branches run, in seconds.
 SETTLING_TIMEOUT_S = 90.0

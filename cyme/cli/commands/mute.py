@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import click
 
+from cyme.base.text.durations import duration_text
 from cyme.cli.actions import each_of
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.given import warn_of_ignored
@@ -20,7 +21,6 @@ from cyme.cli.text.tables import Column
 from cyme.client.errors import ClientError
 from cyme.client.info import TypedInfo
 from cyme.client.replies.health import MuteInfo
-from cyme.text.durations import duration_text
 
 
 class _Problem(TypedInfo):

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli import actions, kinds, last_queue
 from cyme.cli.commands.describe import print_details
 from cyme.cli.commands.scale import autoscale
@@ -32,7 +33,6 @@ from cyme.cli.printing import Form, print_data, print_rows, print_written
 from cyme.cli.reading import row_of, rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import CommandSession, present
-from cyme.text.words import did_you_mean
 
 
 class Noun(Group):

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli import actions, kinds
 from cyme.cli.environment import may_ask
 from cyme.cli.exits import Exit
@@ -18,7 +19,6 @@ from cyme.cli.text.columns import column
 from cyme.cli.waiting import wait_until_empty
 from cyme.client.branches import Move
 from cyme.client.info import TypedInfo
-from cyme.text.words import counted
 from cyme.values import asdict
 
 

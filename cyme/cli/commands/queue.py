@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli import actions, kinds, task_pauses, unmanaged, waiting
 from cyme.cli.completing import names
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
@@ -38,7 +39,6 @@ from cyme.cli.type_names import has_type, split_types
 from cyme.client.errors import ClientError, NotFound, TaskPending
 from cyme.client.replies.apps import WaitingTaskInfo
 from cyme.client.tasks import Task, TaskResult
-from cyme.text.words import counted
 
 _WAITING: kinds.ResourceKind[WaitingTaskInfo] = kinds.ResourceKind(
     WaitingTaskInfo, "tasks", "task", (), "uuid",

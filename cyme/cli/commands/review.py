@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from shlex import join
 
+from cyme.base.text.words import counted
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
@@ -13,7 +14,6 @@ from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
 from cyme.client.replies.health import ReviewInfo, ReviewItemInfo, UnknownCheckInfo
-from cyme.text.words import counted
 
 
 @command(

@@ -9,6 +9,7 @@ from functools import partial
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.cli import actions, kinds, restarts, scaler, waiting
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
@@ -34,7 +35,6 @@ from cyme.cli.session import CommandSession
 from cyme.client.errors import NotFound, PreconditionFailed
 from cyme.client.replies.apps import ScalingInfo
 from cyme.client.replies.workers import InstanceInfo
-from cyme.text.words import listed
 
 _ANEW = "restarted with its earlier tasks done"
 _ON_INSTANCES = together(

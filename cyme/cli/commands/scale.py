@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli import actions, kinds, policies, scaler, waiting
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
@@ -33,7 +34,6 @@ from cyme.cli.scaling import clock_time
 from cyme.cli.session import CommandSession, present
 from cyme.client.replies.workers import AppInfo, InstanceInfo
 from cyme.models.worker_options import own_without_beat, runs_beat
-from cyme.text.words import counted
 
 COUNT_MAX = 1000
 _COUNT = click.IntRange(0, COUNT_MAX)

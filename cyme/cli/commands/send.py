@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from cyme.base.text.repeated_options import overridden
+from cyme.base.text.words import counted
 from cyme.cli import kinds, messages, reruns
 from cyme.cli.commands.queue import print_sent
 from cyme.cli.exits import BadUsage, Exit
@@ -27,8 +29,6 @@ from cyme.cli.printing import print_rows
 from cyme.cli.session import CommandSession
 from cyme.cli.text.columns import column
 from cyme.client.replies.apps import TakenOverInfo
-from cyme.text.repeated_options import overridden
-from cyme.text.words import counted
 
 _TAKEN: kinds.ResourceKind[TakenOverInfo] = kinds.ResourceKind(
     TakenOverInfo, "schedules", "schedule", (), "name",

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.cli import kinds, unmanaged
 from cyme.cli.commands.why import diagnose, finding_lines, muted_lines
 from cyme.cli.exits import Exit
@@ -30,7 +31,6 @@ from cyme.client.replies.apps import LimitInfo
 from cyme.client.replies.cluster import BranchInfo
 from cyme.client.replies.health import AlertInfo, DiagnosisInfo, FileNoteInfo, FindingInfo
 from cyme.client.replies.workers import InstanceInfo, UnmanagedWorkerInfo
-from cyme.text.words import listed
 
 #: States before a worker has answered.
 _STARTING = frozenset({"starting", "pending"})

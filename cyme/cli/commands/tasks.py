@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli import environment, reruns
 from cyme.cli.actions import each_of
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
@@ -29,7 +30,6 @@ from cyme.cli.reruns import FORCE_RERUN
 from cyme.cli.session import CommandSession, present
 from cyme.cli.text import figures
 from cyme.client.replies.tasks import CancelledInfo
-from cyme.text.words import counted
 
 _TASKS = click.argument("uuids", nargs=-1, metavar="[TASK]...", type=TASK)
 #: The options that select tasks.

@@ -6,6 +6,7 @@ import sys
 
 import click
 
+from cyme.base.text.words import listed
 from cyme.cli import environment, kinds
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, Named, command, on_branch, option
@@ -15,7 +16,6 @@ from cyme.cli.reading.cluster import here
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.session import CommandSession
 from cyme.models.access import FIRST_ADMIN, STORE_LACKS_REVOCATION, THE_STORE
-from cyme.text.words import listed
 
 token = Group(
     name="token",

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import platform
 
+from cyme.base.runtime.build import build_version
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_result
 from cyme.cli.reading.cluster import here
 from cyme.cli.session import CommandSession
-from cyme.runtime.build import build_version
 
 
 @command("version", "Show the versions of this program and of the branch that it talks to.")

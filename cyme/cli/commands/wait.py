@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli import kinds, waiting
 from cyme.cli.commands.queue import app_of_task, finish
 from cyme.cli.completing import typed_words
@@ -23,7 +24,6 @@ from cyme.cli.type_names import split_types
 from cyme.client.replies.health import QueueVitalsInfo
 from cyme.client.replies.releases import ReleaseInfo
 from cyme.client.replies.workers import AppInfo, InstanceInfo
-from cyme.text.words import counted
 
 #: All branches have read a change of an app after this many seconds.
 SEEN_S = 5.0

@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl, urlencode
 
 import click
 
+from cyme.base.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.brokers.keys import broker_key
 from cyme.cli import environment, main
 from cyme.cli.commands.dev import check_worker_command
@@ -18,7 +19,6 @@ from cyme.cli.options import command, option
 from cyme.cli.session import CommandSession
 from cyme.models.names import WATCHED_APP
 from cyme.models.records import Broker
-from cyme.runtime.windows import IS_WINDOWS, needs_wsl
 from cyme.store.files import is_writable, usual_state_dir
 from cyme.store.watch_directories import DefaultDirectory, watch_name
 
@@ -238,7 +238,7 @@ def _with_tls(url: str, files: Mapping[str, str]) -> str:
 
 
 def _broker_url(given: str | None) -> str:
-    from cyme.settings import kinds  # noqa: PLC0415 - Windows cannot import it, and shows the help
+    from cyme.branch.settings import kinds  # noqa: PLC0415 - Windows cannot import it, and shows the help
 
     url = given or next(filter(None, map(environment.variable, _VARIABLES)), None)
     if url is None:

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import click
 
+from cyme.base.text.words import counted
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, Named, command, option
 from cyme.cli.printing import print_result
@@ -17,7 +18,6 @@ from cyme.cli.text.paint import Paint
 from cyme.client.errors import ClientError
 from cyme.client.replies.health import DiagnosisInfo, FindingInfo
 from cyme.client.replies.tasks import StackInfo
-from cyme.text.words import counted
 
 #: Evidence older than this many seconds is shown with its age.
 _FRESH_S = 2.0

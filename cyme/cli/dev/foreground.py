@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from cyme.base.text.words import first_few, listed
 from cyme.branch import registry
 from cyme.cli import environment
 from cyme.cli.dev.branch import STOP_TIMEOUT_S, DevBranch
@@ -29,7 +30,6 @@ from cyme.cli.project.variables import Variables, variables_in
 from cyme.cli.project.workers import Workers
 from cyme.cli.session import CommandSession
 from cyme.client.client import Client
-from cyme.text.words import first_few, listed
 from cyme.values import replace
 
 _ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)

@@ -24,6 +24,8 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
+from cyme.base.text.urls import with_password
+from cyme.base.text.words import does, first_few
 from cyme.cli.dev.branch import DevBranch
 from cyme.cli.dev.findings import Findings
 from cyme.cli.dev.saves import Saves
@@ -39,8 +41,6 @@ from cyme.client.replies.releases import ApplicationInfo, SettingInfo
 from cyme.models.command_lines import free_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.store.files import replace_file
-from cyme.text.urls import with_password
-from cyme.text.words import does, first_few
 from cyme.worker_protocol.dev import MODULE
 
 TICK_S: Final = 0.05

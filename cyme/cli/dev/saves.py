@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from cyme.text.words import first_few
+from cyme.base.text.words import first_few
 
 #: A look ends after this many directory entries, so that a huge directory blocks nothing.
 ENTRIES_MAX: Final = 100_000

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from cyme.base.text.decoding import decoded
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import Option
-from cyme.text.decoding import decoded
 
 PREFIX: Final = "AIRFLOW__CELERY__"
 BROKER: Final = f"{PREFIX}BROKER_URL"

@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from cyme.branch.settings.sources import LOADED_APPLICATION_ENV
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower.options import NAMES, Options, of_variables, with_configuration
 from cyme.cli.project.interpreters import Interpreter, find_python
-from cyme.settings.sources import LOADED_APPLICATION_ENV
 
 _COMMAND: Final = Path(__file__).parents[2] / "tasks" / "bin" / "celery"
 _PROGRAM: Final = ("--program", "cyme.inside.programs.flower_options")

@@ -7,16 +7,16 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from cyme.application.launch_variables import SETS_BROKER
+from cyme.base.text.urls import masked
 from cyme.cli import messages
 from cyme.cli.exits import BadUsage
 from cyme.cli.flower import airflow, translation
 from cyme.cli.flower.celery_options import passed_on, source_of, with_variables
 from cyme.cli.flower.directories import directory_variables
 from cyme.cli.flower.options import of_command_line, of_variables, value_of
+from cyme.controller.application.launch_variables import SETS_BROKER
 from cyme.errors import SettingsError
 from cyme.store.watch_directories import flower_name
-from cyme.text.urls import masked
 
 _USUAL_FILE: Final = "flowerconfig.py"
 
@@ -110,7 +110,7 @@ def _has_file(conf: str) -> bool:
 
 def _check_values(variables: Mapping[str, str], sources: Mapping[str, str]) -> None:
     """Refuse a value here, because the watch would name a variable that the user has not set."""
-    from cyme.settings.sources import check_variable  # noqa: PLC0415 - Windows cannot import it
+    from cyme.branch.settings.sources import check_variable  # noqa: PLC0415 - Windows cannot import it
 
     try:
         for variable in sorted(variables.keys() & sources.keys()):

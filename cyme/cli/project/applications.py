@@ -8,16 +8,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cyme.application.worker_commands import program_name
+from cyme.base.text.stages import Stage
+from cyme.cli.importing.files import Format
+from cyme.cli.importing.services import UNKNOWN
 from cyme.cli.project import modules
 from cyme.cli.project.commands import PROCFILE, Command
 from cyme.cli.project.modules import SETTINGS, Module
 from cyme.cli.project.products import Product, by_files, by_hints
 from cyme.cli.project.tree import Tree
-from cyme.importing.files import Format
-from cyme.importing.services import UNKNOWN
+from cyme.controller.application.worker_commands import program_name
 from cyme.models.command_lines import app_name
-from cyme.text.stages import Stage
 from cyme.values import replace
 
 #: A module further down counts only if the project has no other.

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from cyme.cli.importing.workers import is_declarable
 from cyme.cli.project.modules import python_sources
 from cyme.cli.project.tree import Tree
-from cyme.importing.workers import is_declarable
 
 #: Those of tasks and signatures. ``send_task`` usually calls another service.
 _METHODS: Final = frozenset({"apply_async", "apply_async_on_commit", "retry", "set", "signature"})

@@ -9,17 +9,17 @@ from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from cyme.application.worker_commands import program_name
+from cyme.base.text.stages import Stage, stage_of
+from cyme.cli.importing import procfile, texts
+from cyme.cli.importing.files import Format, format_of, services_in
+from cyme.cli.importing.services import UNKNOWN, Service, Sources, Unreadable
+from cyme.cli.importing.workers import Process, processes_of
 from cyme.cli.project.modules import Module, locate
 from cyme.cli.project.tree import Tree
 from cyme.client.packing import is_private
-from cyme.importing import procfile, texts
-from cyme.importing.files import Format, format_of, services_in
-from cyme.importing.services import UNKNOWN, Service, Sources, Unreadable
-from cyme.importing.workers import Process, processes_of
+from cyme.controller.application.worker_commands import program_name
 from cyme.models.bundles import PLACE
 from cyme.models.command_lines import WORKER, app_name
-from cyme.text.stages import Stage, stage_of
 
 PROCFILE: Final = "Procfile"
 

@@ -10,10 +10,10 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from cyme.base.text import dockerfiles
+from cyme.base.text.stages import Stage, stage_of
+from cyme.cli.importing.services import text_of
 from cyme.cli.project.tree import Tree
-from cyme.importing.services import text_of
-from cyme.text import dockerfiles
-from cyme.text.stages import Stage, stage_of
 
 #: Stands for a variable without a default.
 _UNKNOWN: Final = "\0"

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cyme.cli.exits import BadUsage
-from cyme.importing.services import absolute, text_of
+from cyme.cli.importing.services import absolute, text_of
 from cyme.values import replace
 
 _PROGRAM_S: Final = 30.0

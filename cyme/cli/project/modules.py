@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from cyme.cli.importing.services import text_of
 from cyme.cli.project.tree import Tree
-from cyme.importing.services import text_of
 
 SETTINGS: Final = "DJANGO_SETTINGS_MODULE"
 

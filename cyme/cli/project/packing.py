@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
+from cyme.base.text.words import counted, does, first_few, listed
 from cyme.cli import environment
 from cyme.cli.exits import CommandFailed, Exit
+from cyme.cli.importing.services import text_of
 from cyme.cli.project.secret_files import has_secret
 from cyme.cli.project.table import FILE, has_table
 from cyme.cli.text.clean import one_line
 from cyme.client.omissions import lfs_pointers, uncompiled_translations
-from cyme.importing.services import text_of
-from cyme.text.words import counted, does, first_few, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

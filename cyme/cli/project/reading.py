@@ -18,7 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from cyme.base.text.masking import masked_text, secrets_of
+from cyme.base.text.stages import Stage, stage_of
+from cyme.base.text.words import first_few
 from cyme.cli.exits import BadUsage
+from cyme.cli.importing.files import Format
+from cyme.cli.importing.services import text_of
+from cyme.cli.importing.workers import is_declarable
 from cyme.cli.project.applications import Application, Applications
 from cyme.cli.project.calls import queues_of_calls
 from cyme.cli.project.commands import (
@@ -33,14 +39,8 @@ from cyme.cli.project.commands import (
 from cyme.cli.project.modules import has_module
 from cyme.cli.project.tree import Tree
 from cyme.cli.project.workers import Workers, options_of, together, workers_of
-from cyme.importing.files import Format
-from cyme.importing.services import text_of
-from cyme.importing.workers import is_declarable
 from cyme.models.command_lines import WORKER
 from cyme.models.parameters.schemes import SAFE_BROKER_SCHEMES
-from cyme.text.masking import masked_text, secrets_of
-from cyme.text.stages import Stage, stage_of
-from cyme.text.words import first_few
 from cyme.values import replace
 from cyme.worker_protocol.built_in_tasks import is_built_in
 

@@ -7,9 +7,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from cyme.base.text.urls import secrets_in
+from cyme.cli.importing.services import text_of
 from cyme.client.omissions import ENTRIES_MAX
-from cyme.importing.services import text_of
-from cyme.text.urls import secrets_in
 
 _NAME: Final = re.compile(
     r"""

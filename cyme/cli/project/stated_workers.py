@@ -6,12 +6,12 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from cyme.base.text.words import did_you_mean, listed
+from cyme.cli.importing.workers import is_declarable
 from cyme.cli.project.workers import ALL_QUEUES, Worker, Workers, pool_options
 from cyme.errors import InvalidRequest
-from cyme.importing.workers import is_declarable
 from cyme.models.parameters import check_changes
 from cyme.models.worker_options import read_arguments
-from cyme.text.words import did_you_mean, listed
 
 HEADER: Final = "[[tool.cyme.workers]]"
 

@@ -8,14 +8,14 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from cyme.base.text.decoding import decoded
+from cyme.base.text.durations import seconds_in
+from cyme.base.text.masking import is_secret_name, masked_text
+from cyme.base.text.words import did_you_mean
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_bytes
 from cyme.cli.project.interpreters import is_version
 from cyme.cli.project.stated_workers import stated_workers
-from cyme.text.decoding import decoded
-from cyme.text.durations import seconds_in
-from cyme.text.masking import is_secret_name, masked_text
-from cyme.text.words import did_you_mean
 
 FILE: Final = "pyproject.toml"
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from cyme.base.text.masking import masked_text
 from cyme.cli.project.interpreters import Interpreter
 from cyme.cli.project.reading import Reading, source
 from cyme.cli.project.stated_workers import line_of, lines_of
 from cyme.cli.project.workers import ALL_QUEUES, Worker
 from cyme.cli.text.clean import one_line
 from cyme.client.replies.workers import RunningWorkerInfo
-from cyme.text.masking import masked_text
 
 
 def table_lines(

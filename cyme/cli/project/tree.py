@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from cyme.cli.dev.saves import files_in
+from cyme.cli.importing.services import FILE_BYTES_MAX, text_of
 from cyme.client.packing import checkout_files
-from cyme.importing.services import FILE_BYTES_MAX, text_of
 
 _HEAD_BYTES: Final = 4096
 _WORDS: Final = (b"celery", b"broker", b"worker_main")

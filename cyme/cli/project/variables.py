@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cyme.importing.env_files import EnvFiles
-from cyme.importing.services import UNKNOWN, Sources, Unreadable
-from cyme.text.words import listed
+from cyme.base.text.words import listed
+from cyme.cli.importing.env_files import EnvFiles
+from cyme.cli.importing.services import UNKNOWN, Sources, Unreadable
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,18 +13,18 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
+from cyme.base.text.repeated_options import overridden
+from cyme.base.text.stages import Stage
+from cyme.base.text.words import first_few, listed
+from cyme.cli.importing.files import Format
+from cyme.cli.importing.services import UNKNOWN, Service
+from cyme.cli.importing.workers import Process
 from cyme.cli.project.commands import Command, CommandFile
 from cyme.errors import InvalidRequest
-from cyme.importing.files import Format
-from cyme.importing.services import UNKNOWN, Service
-from cyme.importing.workers import Process
 from cyme.models.bundles import PLACE
 from cyme.models.command_lines import arguments_of
 from cyme.models.parameters import check_command
 from cyme.models.worker_options import BEAT
-from cyme.text.repeated_options import overridden
-from cyme.text.stages import Stage
-from cyme.text.words import first_few, listed
 from cyme.values import replace
 
 #: Among the queues of a worker, this stands for all queues of the application.

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import listed
 from cyme.cli.reading.lookup import row_named, rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.rows import ContextRow, TokenRow, infos
 from cyme.client.contexts import read_config
 from cyme.client.replies.cluster import BranchInfo, EventInfo
 from cyme.client.replies.health import AlertInfo, AlertTargetInfo, ClusterVitalsInfo, MuteInfo
-from cyme.text.words import listed
 from cyme.values import asdict
 
 if TYPE_CHECKING:

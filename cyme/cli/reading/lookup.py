@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.text.words import did_you_mean
 from cyme.cli import kinds
 from cyme.cli.exits import CommandFailed, Exit, error_text
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.rows import HasInfo, infos
 from cyme.client.errors import ClientError, NotFound
 from cyme.client.info import Info, InfoT
-from cyme.text.words import did_you_mean
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -6,6 +6,7 @@ import shlex
 import time
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import counted
 from cyme.cli.reading.lookup import rows_named
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.client.arguments import TaskFilters
@@ -17,7 +18,6 @@ from cyme.client.replies.tasks import (
     ListedWorkflowInfo,
     SeenTaskInfo,
 )
-from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import counted
 from cyme.cli import kinds
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.text.columns import column
 from cyme.client.replies.tasks import WaitingMatchInfo
 from cyme.client.task_methods import TASKS_IN_A_PAGE_MAX
-from cyme.text.words import counted
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from cyme.base.text.words import listed
 from cyme.cli.last_queue import application_of
 from cyme.cli.project.applications import Application
 from cyme.cli.project.commands import PROCFILE
@@ -18,7 +19,6 @@ from cyme.client.packing import Project
 from cyme.client.replies.releases import DeployPlanInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.models.bundles import PLACE, subdirectory
-from cyme.text.words import listed
 from cyme.values import replace
 
 OF_APP = "the app's parameters"

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.text.masking import masked_text, secrets_of
 from cyme.cli.rows import infos
 from cyme.cli.shipping.draft import Draft, NewWorker
 from cyme.cli.shipping.separation import masked_word
 from cyme.client.replies.workers import InstanceInfo
 from cyme.models.names import direct_queue, is_stand_in
-from cyme.text.masking import masked_text, secrets_of
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

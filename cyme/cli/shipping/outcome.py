@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cyme.base.text.words import listed
 from cyme.cli.commands.why import diagnose, finding_lines
 from cyme.cli.exits import error_text
 from cyme.cli.project.reading import doubt_of_tasks
 from cyme.cli.shipping.plan import Plan
 from cyme.client.errors import ClientError
-from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cyme.base.text.words import counted, listed
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.client.errors import ClientError
 from cyme.client.replies.apps import TakenOverInfo
-from cyme.text.words import counted, listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

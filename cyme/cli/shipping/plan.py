@@ -11,6 +11,8 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cyme.base.text.masking import masked_text, secrets_of
+from cyme.base.text.words import first_few
 from cyme.cli.project.options import DeployOptions, shell_word
 from cyme.cli.project.reading import STATE_THE_WORKERS
 from cyme.cli.project.workers import ALL_QUEUES
@@ -18,8 +20,6 @@ from cyme.cli.shipping.draft import OF_APP, Draft, NewWorker
 from cyme.cli.shipping.periodic import CLEANUP
 from cyme.cli.shipping.production import Difference, unlisted
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, SettingInfo
-from cyme.text.masking import masked_text, secrets_of
-from cyme.text.words import first_few
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

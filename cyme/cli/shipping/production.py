@@ -12,11 +12,11 @@ from typing import Any, Final
 
 from packaging.utils import canonicalize_name
 
+from cyme.base.text.words import first_few
+from cyme.cli.importing.services import text_of
 from cyme.cli.project.installs import Install, Tool, installs_in
 from cyme.cli.project.reading import Reading
 from cyme.client.replies.releases import BundleInfo
-from cyme.importing.services import text_of
-from cyme.text.words import first_few
 
 _LOCKS: Final = {"uv.lock": Tool.UV, "poetry.lock": Tool.POETRY, "Pipfile.lock": Tool.PIPENV}
 _ITSELF: Final = re.compile(r"(?:\.|/)[\w./-]*\[(.*)\]")

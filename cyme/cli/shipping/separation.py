@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from cyme.base.text.masking import is_secret_name
+from cyme.base.text.urls import MASK, masked_in, parts_of, restored, urls_in
+from cyme.base.text.words import listed
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.rows import infos
 from cyme.cli.shipping.plan import Plan
 from cyme.models.broker import Broker
-from cyme.text.masking import is_secret_name
-from cyme.text.urls import MASK, masked_in, parts_of, restored, urls_in
-from cyme.text.words import listed
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

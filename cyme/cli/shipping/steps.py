@@ -14,6 +14,10 @@ from math import inf
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from cyme.base.formats.data_files import CURE, has_data
+from cyme.base.text.import_errors import missing_module
+from cyme.base.text.urls import masked_in
+from cyme.base.text.words import does
 from cyme.cli import releases
 from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.last_queue import application_of
@@ -35,14 +39,10 @@ from cyme.client.packing import Project
 from cyme.client.replies.releases import BundleInfo, DeployPlanInfo, ReleaseInfo
 from cyme.client.replies.workers import AppInfo
 from cyme.errors import CymeError
-from cyme.features.releases.rules.rollout import STAYS_UP_S
-from cyme.formats.data_files import CURE, has_data
 from cyme.models.bundles import PLACE
 from cyme.models.names import check_name
-from cyme.text.import_errors import missing_module
-from cyme.text.urls import masked_in
-from cyme.text.words import does
 from cyme.values import replace
+from cyme.watching.releases.rules.rollout import STAYS_UP_S
 
 if TYPE_CHECKING:
     from cyme.cli.session import CommandSession

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from cyme.base.text.urls import MASK
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.values import without_secrets
-from cyme.text.urls import MASK
 
 
 class Action(StrEnum):

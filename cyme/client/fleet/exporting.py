@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
+from cyme.base.text.masking import is_secret_name
+from cyme.base.text.urls import MASK, has_one_password, masked, password_in, with_password
 from cyme.client.client import Client
 from cyme.client.errors import NotFound
 from cyme.client.fleet.model import (
@@ -27,8 +29,6 @@ from cyme.client.fleet.model import (
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
-from cyme.text.masking import is_secret_name
-from cyme.text.urls import MASK, has_one_password, masked, password_in, with_password
 
 _SHIPPED = """\
 # {app} runs shipped code, which this file leaves out. Applying the file keeps that code.

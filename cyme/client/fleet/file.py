@@ -13,6 +13,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from cyme.base.text.decoding import decoded
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
     SCALING,
@@ -33,7 +34,6 @@ from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind, choices_in
 from cyme.models.pools import pool_name
 from cyme.models.records import parameters_of_kind
-from cyme.text.decoding import decoded
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 

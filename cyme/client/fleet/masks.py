@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from cyme.base.text.urls import MASK
 from cyme.client.client import Client
 from cyme.client.errors import Forbidden, InvalidRequest, NotSupported, TooLarge
 from cyme.client.fleet.model import Fleet, Parameters
 from cyme.client.fleet.values import Outdated
-from cyme.text.urls import MASK
 
 
 def compared(client: Client, current: Fleet, wanted: Fleet) -> Fleet:

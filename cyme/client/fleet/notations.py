@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from cyme.base.text.durations import duration_text, seconds_in
+from cyme.base.text.sizes import bytes_in, size_text
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.text.durations import duration_text, seconds_in
-from cyme.text.sizes import bytes_in, size_text
 
 
 @dataclass(frozen=True, slots=True)

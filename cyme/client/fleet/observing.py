@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import quote
 
+from cyme.base.text.urls import MASK, with_password
 from cyme.client.client import Client
 from cyme.client.fleet import scaling
 from cyme.client.fleet.masks import compared
@@ -25,7 +26,6 @@ from cyme.client.instances import Instance
 from cyme.client.limits import Limit
 from cyme.client.queues import Queue
 from cyme.client.schedules import Schedule
-from cyme.text.urls import MASK, with_password
 
 
 def observe(client: Client, wanted: Fleet | None = None) -> Fleet:

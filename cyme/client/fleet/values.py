@@ -1,7 +1,7 @@
 """Compares the values of parameters, and masks their secrets.
 
-URLs are masked as in the replies of a branch (``cyme.text.urls``), so that a masked reply can be
-compared with the value in a file.
+URLs are masked as in the replies of a branch (``cyme.base.text.urls``), so that a masked reply can
+be compared with the value in a file.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from cyme.base.text.urls import MASK, masked, normal, password_in
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.text.urls import MASK, masked, normal, password_in
 
 #: The parameters that are shown and compared key by key.
 MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.LINKS)

@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
+from cyme.base.greenlets.threads import in_thread
 from cyme.errors import Unavailable
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.adoption.rules.steps import Adoption
 from cyme.store.files import replace_file
 

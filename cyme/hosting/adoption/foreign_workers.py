@@ -21,10 +21,14 @@ from typing import Final
 
 import psutil
 
-from cyme.application.environment import MARKER
-from cyme.application.worker_commands import KNOWN_PROGRAMS, is_worker_command, read_worker_command
+from cyme.base.greenlets.threads import in_thread
+from cyme.controller.application.environment import MARKER
+from cyme.controller.application.worker_commands import (
+    KNOWN_PROGRAMS,
+    is_worker_command,
+    read_worker_command,
+)
 from cyme.errors import InvalidRequest
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.adoption.rules.process_managers import Ancestor, manager_of
 from cyme.hosting.adoption.rules.steps import ForeignWorker, node_name_of
 from cyme.hosting.supervisor.celery_multi.processes import Processes

@@ -11,9 +11,11 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from cyme.application.interfaces import Machine
-from cyme.application.worker_commands import program_name
+from cyme.base.text.masking import masked_text, secrets_of
+from cyme.base.text.words import listed
 from cyme.brokers.surveys import WorkerSurveys
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.worker_commands import program_name
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, NotSupported
@@ -36,8 +38,6 @@ from cyme.models.requests.adoptions import AdoptionState, Wish
 from cyme.models.running_workers import WorkerProfile
 from cyme.models.variables import unset_for
 from cyme.models.worker_options import own_without_beat
-from cyme.text.masking import masked_text, secrets_of
-from cyme.text.words import listed
 from cyme.values import replace, repr_without
 from cyme.worker_protocol.built_in_tasks import is_built_in
 

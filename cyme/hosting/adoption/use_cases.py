@@ -15,15 +15,15 @@ from typing import Final
 
 from gevent.lock import Semaphore
 
-from cyme.application.specs import explicit_spec
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.words import listed
+from cyme.controller.application.specs import explicit_spec
 from cyme.controller.apps import Apps
 from cyme.controller.instances import Instances
 from cyme.controller.queues import Queues
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Overloaded
-from cyme.features.workers.use_cases import Workers
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.adoption.file import AdoptionFile
 from cyme.hosting.adoption.interfaces import ForeignWorkers
 from cyme.hosting.adoption.rules.steps import (
@@ -42,8 +42,8 @@ from cyme.models.restart_order import restart_strategy
 from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
 from cyme.peers.remote import remote
-from cyme.text.words import listed
 from cyme.values import replace
+from cyme.watching.workers.use_cases import Workers
 
 logger = logging.getLogger(__name__)
 

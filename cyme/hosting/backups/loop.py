@@ -22,20 +22,20 @@ from uuid import uuid4
 import gevent
 from msgspec import structs
 
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.released import running_app, wanted_spec
-from cyme.application.specs import broker_of
+from cyme.base.clock import Clock
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.threads import in_thread
 from cyme.brokers.keys import broker_key
 from cyme.brokers.schedules.interfaces import Lease, LeaseRequest
 from cyme.brokers.surveys import WorkerSurveys
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.released import running_app, wanted_spec
+from cyme.controller.application.specs import broker_of
 from cyme.errors import AWAIT_LOAD, BrokerRefused, NotSupported
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.backups.check_file import CheckState, read_state, write_state
 from cyme.hosting.backups.rules import evidence_in, rivals
-from cyme.models.clock import Clock
 from cyme.models.moments import app_key
 from cyme.models.names import direct_queue
 from cyme.models.records import App, Broker, Instance

@@ -7,12 +7,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from cyme.base.formats.backup_format import AUDIT, FILES, PIECE_BYTES, Member, Packer
+from cyme.base.greenlets.threads import in_thread
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError, NotSupported
-from cyme.features.audit.use_cases import Audit, packed_entries
-from cyme.features.releases.rules import keeping
-from cyme.formats.backup_format import AUDIT, FILES, PIECE_BYTES, Member, Packer
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.backups.volumes import VolumeReader
 from cyme.hosting.joining.use_cases import Joining
 from cyme.hosting.shipping.blobs import Blobs
@@ -22,6 +20,8 @@ from cyme.models import bundles
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, Instance, Record, Schedule
 from cyme.version import __version__
+from cyme.watching.audit.use_cases import Audit, packed_entries
+from cyme.watching.releases.rules import keeping
 
 logger = logging.getLogger(__name__)
 

@@ -12,16 +12,16 @@ from typing import BinaryIO, Final
 from gevent.event import Event as Signalled
 from gevent.pool import Group
 
+from cyme.base.formats.backup_format import FILES, PIECE_BYTES, Member
+from cyme.base.greenlets.threads import in_thread
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import NotFound
-from cyme.formats.backup_format import FILES, PIECE_BYTES, Member
-from cyme.greenlets.threads import in_thread
 from cyme.models.records import BranchId
-from cyme.monitoring.history.copying.sender import VOLUME_PIECE_TIMEOUT_S
-from cyme.monitoring.history.volume_store import TRANSFER_IDLE_S, copy_name
-from cyme.monitoring.history.volumes import in_order
-from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.watching.collecting.monitor import TaskMonitor
+from cyme.watching.history.copying.sender import VOLUME_PIECE_TIMEOUT_S
+from cyme.watching.history.volume_store import TRANSFER_IDLE_S, copy_name
+from cyme.watching.history.volumes import in_order
 
 #: A branch has this many seconds to copy a volume on its own disk.
 SNAPSHOT_TIMEOUT_S: Final = 120.0

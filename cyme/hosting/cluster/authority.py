@@ -25,8 +25,8 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from cyme.base.text.urls import is_address
 from cyme.hosting.cluster.secret import new_secret
-from cyme.text.urls import is_address
 
 if TYPE_CHECKING:
     from cryptography import x509

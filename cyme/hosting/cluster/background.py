@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 import gevent
 from gevent.pool import Pool
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.errors import CymeError
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster.protocol.actions import Remember
 from cyme.hosting.cluster.protocol.messages import ITEMS_MAX
 from cyme.models.records import Record

@@ -26,11 +26,11 @@ from gevent.event import AsyncResult
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
 
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.rate_limit import RateLimit
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.errors import CymeError, OwnerUnreachable, ProtocolError
-from cyme.events.log import Journal
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.rate_limit import RateLimit
-from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster.background import KnownAddresses, RecordMerger, run_in
 from cyme.hosting.cluster.clock_differences import ClockDifferences
 from cyme.hosting.cluster.codec import wire
@@ -67,9 +67,9 @@ from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.hosting.cluster.rpc import RpcServer
 from cyme.hosting.supervisor.supervisor import Supervisor
 from cyme.models.branches import is_before
-from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceStatus
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
 

@@ -18,8 +18,8 @@ import msgspec
 from gevent.lock import RLock
 from msgspec import Struct
 
+from cyme.base.greenlets.threads import in_thread
 from cyme.errors import Conflict, SettingsError, StorageUnavailable
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.cluster.authority import Authority, is_successor
 from cyme.hosting.rotation.rules import SecretOffer, Succession, with_offer
 from cyme.models.records import BranchId

@@ -13,13 +13,13 @@ import gevent
 from gevent.lock import Semaphore
 from msgspec import Struct, field
 
-from cyme.application.interfaces import Machine
-from cyme.application.known import LoadedApplications, SpecInUse
-from cyme.application.released import wanted_spec
-from cyme.application.sources import source_of
-from cyme.application.specs import WorkerDefaults, broker_of, explicit_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import LoadedApplications, SpecInUse
+from cyme.controller.application.released import wanted_spec
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import WorkerDefaults, broker_of, explicit_spec
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
 from cyme.hosting.cluster.protocol.ownership_policy import Availability
 from cyme.hosting.supervisor.rules.state import Timeouts

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 import gevent
 
+from cyme.base.clock import Clock
 from cyme.errors import DeadlineExceeded, OwnerUnreachable, WorkerStartFailed
 from cyme.hosting.cluster.codec import call_errors, calls
 from cyme.hosting.cluster.driver import Driver
 from cyme.hosting.cluster.protocol.actions import Settle
 from cyme.models.branches import BranchInfo, ClusterView
-from cyme.models.clock import Clock
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId, Instance
 from cyme.models.records.sync_items import StatusUpdate

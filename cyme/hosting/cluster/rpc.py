@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from gevent.pool import Pool
 
+from cyme.base.clock import Clock
 from cyme.errors import NotSupported, Overloaded, Unavailable
 from cyme.hosting.cluster.codec.call_errors import encode_error
 from cyme.hosting.cluster.codec.calls import decode_arguments, encode
 from cyme.hosting.cluster.protocol.actions import Perform
-from cyme.models.clock import Clock
 from cyme.peers.remote import CALLS
 
 PERFORMING_MAX = 256

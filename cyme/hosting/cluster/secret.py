@@ -13,9 +13,9 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from cyme.base.text.decoding import without_bom
 from cyme.errors import DirectoryUnusable, SettingsError
 from cyme.store.files import is_private
-from cyme.text.decoding import without_bom
 
 #: The minimum length of a secret. A generated secret has this many random bytes.
 SECRET_BYTES_MIN = 32

@@ -11,13 +11,10 @@ import logging
 from gevent.pool import Pool
 from msgspec import Struct, field
 
-from cyme.application.known import KnownApplications
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict
-from cyme.features.releases.rules.changes import Changes
-from cyme.features.releases.rules.fleet import BranchReport, CodeCheck, GateRun
-from cyme.features.releases.writer import without_secrets
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.hosting.deploys.facts import ReleaseFacts, WorkerHistory, awaits_gate
 from cyme.hosting.deploys.gate import ReleaseGate
@@ -31,6 +28,9 @@ from cyme.models.records import (
 )
 from cyme.peers.remote import remote
 from cyme.values import replace
+from cyme.watching.releases.rules.changes import Changes
+from cyme.watching.releases.rules.fleet import BranchReport, CodeCheck, GateRun
+from cyme.watching.releases.writer import without_secrets
 
 logger = logging.getLogger(__name__)
 

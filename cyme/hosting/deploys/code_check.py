@@ -7,27 +7,20 @@ from contextlib import suppress
 
 from msgspec import Struct, field
 
-from cyme.application.code_digest import code_digest, package_digests
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.locations import (
+from cyme.brokers.keys import shares_queues
+from cyme.brokers.monitors import Brokers
+from cyme.controller.application.code_digest import code_digest, package_digests
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.locations import (
     deployed_targets,
     has_own_code,
     named_directories,
 )
-from cyme.application.released import in_revision
-from cyme.application.specs import broker_of
-from cyme.brokers.keys import shares_queues
-from cyme.brokers.monitors import Brokers
+from cyme.controller.application.released import in_revision
+from cyme.controller.application.specs import broker_of
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError
-from cyme.features.limits.use_cases import AppLimits
-from cyme.features.releases.groups import loading
-from cyme.features.releases.rules.changes import Changes, between
-from cyme.features.releases.rules.fleet import CodeCheck
-from cyme.features.releases.rules.periodic_tasks import unsent_entries
-from cyme.features.releases.rules.report import named
-from cyme.features.releases.writer import without_secrets
 from cyme.hosting.shipping.lost_data import LostData
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
@@ -42,6 +35,13 @@ from cyme.models.records import (
 )
 from cyme.models.worker_options import suggestion
 from cyme.values import replace
+from cyme.watching.limits.use_cases import AppLimits
+from cyme.watching.releases.groups import loading
+from cyme.watching.releases.rules.changes import Changes, between
+from cyme.watching.releases.rules.fleet import CodeCheck
+from cyme.watching.releases.rules.periodic_tasks import unsent_entries
+from cyme.watching.releases.rules.report import named
+from cyme.watching.releases.writer import without_secrets
 from cyme.worker_protocol.built_in_tasks import is_built_in
 
 #: Timeout for a new broker to answer, in seconds.

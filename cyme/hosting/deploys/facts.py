@@ -7,16 +7,12 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
-from cyme.application.specs import pool_of
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.answers import active_tasks
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.specs import pool_of
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.releases.groups import enabled
-from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.releases.rules.hangs import TaskRun
-from cyme.features.releases.running import tasks_hang
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -28,11 +24,15 @@ from cyme.models.records import (
 from cyme.models.releases.outages import Outages
 from cyme.models.tasks import TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import TaskFilter
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.filters import TaskFilter
+from cyme.watching.releases.groups import enabled
+from cyme.watching.releases.rules.fleet import GateRun
+from cyme.watching.releases.rules.hangs import TaskRun
+from cyme.watching.releases.running import tasks_hang
+from cyme.watching.tasks.use_cases import TaskReports
 
 #: A branch reports at most this many of a worker's running tasks.
 ACTIVE_MAX = 200

@@ -12,24 +12,19 @@ from uuid import uuid4
 
 import gevent
 
-from cyme.application.interfaces import Machine
-from cyme.application.locations import (
-    with_targets,
-)
-from cyme.application.sources import source_of
-from cyme.application.specs import direct_queue_of
 from cyme.brokers.monitors import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.locations import (
+    with_targets,
+)
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import direct_queue_of
 from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.workers import WorkerCommands
 from cyme.errors import CymeError
-from cyme.features.releases.rules.faults import GATE_WAITS_S
-from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.sending.use_cases import Tasks
-from cyme.features.tasks.missing_periods import MissingPeriods
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.models.names import node_name
 from cyme.models.records import (
@@ -38,8 +33,13 @@ from cyme.models.records import (
     Release,
 )
 from cyme.models.tasks import TaskOutcome, TaskRequest, TaskState
-from cyme.monitoring.missing_periods import Span
 from cyme.values import replace
+from cyme.watching.history.missing_periods import Span
+from cyme.watching.releases.rules.faults import GATE_WAITS_S
+from cyme.watching.releases.rules.fleet import GateRun
+from cyme.watching.sending.use_cases import Tasks
+from cyme.watching.tasks.missing_periods import MissingPeriods
+from cyme.watching.tasks.use_cases import TaskReports
 from cyme.worker_protocol.local_channel import RUN_COMMAND
 
 #: Timeouts for a result backend to answer and for the new code to send the gate, in seconds.

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cyme.application.code_digest import code_digest, package_digests
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.locations import (
+from cyme.controller.application.code_digest import code_digest, package_digests
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.locations import (
     deployed_targets,
     named_directories,
     targets_of_worker,
 )
-from cyme.application.released import wanted_spec
+from cyme.controller.application.released import wanted_spec
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.releases.rules.report import named
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -27,6 +26,7 @@ from cyme.models.records import (
 )
 from cyme.models.releases import OPEN, CodeLocations
 from cyme.peers.remote import remote
+from cyme.watching.releases.rules.report import named
 
 #: Timeout for a branch to report its links, in seconds.
 LINKS_S = 3.0

@@ -10,15 +10,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-from cyme.application.specs import broker_of
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.specs import broker_of
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, Unavailable
-from cyme.features.releases.groups import enabled, loading
-from cyme.features.releases.inquiries import Inquiries
-from cyme.features.releases.rules.fleet import AppInstances
-from cyme.features.releases.rules.rollout import is_loaded, next_step, stranded
-from cyme.features.releases.writer import WRITE_TIMEOUT_S, ReleaseWriter, without_secrets
 from cyme.hosting.deploys.checks import ReleaseChecks
 from cyme.hosting.deploys.references import References
 from cyme.hosting.deploys.stand_ins import StandIns
@@ -40,9 +36,13 @@ from cyme.models.records import (
 from cyme.models.releases import OPEN
 from cyme.peers.loop import AppLoop
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
 from cyme.store.scaling import mark_of
 from cyme.values import replace
+from cyme.watching.releases.groups import enabled, loading
+from cyme.watching.releases.inquiries import Inquiries
+from cyme.watching.releases.rules.fleet import AppInstances
+from cyme.watching.releases.rules.rollout import is_loaded, next_step, stranded
+from cyme.watching.releases.writer import WRITE_TIMEOUT_S, ReleaseWriter, without_secrets
 
 logger = logging.getLogger(__name__)
 

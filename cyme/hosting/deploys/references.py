@@ -6,21 +6,21 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from cyme.application.locations import has_own_code
+from cyme.base.text.words import listed
 from cyme.brokers.keys import shares_queues
+from cyme.controller.application.locations import has_own_code
 from cyme.controller.use_cases import Context, UseCases
-from cyme.features.limits.use_cases import AppLimits
-from cyme.features.releases.rules import changes, waiting_calls
-from cyme.features.releases.rules.fleet import CodeCheck
-from cyme.features.releases.waiting_messages import SEARCH_TIMEOUT_S, WaitingMessages
-from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.use_cases import Workers
 from cyme.models.records import App, Release
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import TaskFilter
 from cyme.store.scaling import group_scalings_of
-from cyme.text.words import listed
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.limits.use_cases import AppLimits
+from cyme.watching.listing.filters import TaskFilter
+from cyme.watching.releases.rules import changes, waiting_calls
+from cyme.watching.releases.rules.fleet import CodeCheck
+from cyme.watching.releases.waiting_messages import SEARCH_TIMEOUT_S, WaitingMessages
+from cyme.watching.tasks.use_cases import TaskReports
+from cyme.watching.workers.use_cases import Workers
 
 #: Tasks of this period show that something still sends them, in seconds.
 LATELY_S = 3600.0

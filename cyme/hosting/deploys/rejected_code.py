@@ -11,7 +11,7 @@ from cyme.models.records import (
     ReleaseState,
 )
 from cyme.models.releases import completed
-from cyme.monitoring.performance.worker_releases import withdrawn
+from cyme.watching.performance.worker_releases import withdrawn
 
 
 class _Period(NamedTuple):

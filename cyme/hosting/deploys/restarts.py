@@ -8,20 +8,17 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from cyme.application.code_digest import code_digest, package_digests
-from cyme.application.interfaces import Machine
-from cyme.application.known import KnownApplications
-from cyme.application.locations import (
+from cyme.controller.application.code_digest import code_digest, package_digests
+from cyme.controller.application.interfaces import Machine
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.locations import (
     deployed_targets,
     has_own_code,
     with_targets,
 )
-from cyme.application.released import named_spec
+from cyme.controller.application.released import named_spec
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
-from cyme.features.releases.groups import enabled
-from cyme.features.releases.rules import code
-from cyme.features.releases.writer import ReleaseWriter
 from cyme.interpreter import homes
 from cyme.models import releases
 from cyme.models.application import Application
@@ -39,6 +36,9 @@ from cyme.models.records import (
 from cyme.models.releases import RolloutOptions
 from cyme.peers.remote import remote
 from cyme.values import replace
+from cyme.watching.releases.groups import enabled
+from cyme.watching.releases.rules import code
+from cyme.watching.releases.writer import ReleaseWriter
 
 #: Timeouts for a branch to report its links, and to note a restart, in seconds.
 LINKS_S = 3.0

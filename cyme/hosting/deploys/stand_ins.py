@@ -13,7 +13,6 @@ from cyme.controller.branches import Branches
 from cyme.controller.instances import Instances
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
-from cyme.features.releases.groups import enabled, kind_of
 from cyme.models.access import Caller, Role
 from cyme.models.groups import Queues
 from cyme.models.names import direct_queue, is_stand_in, stand_in_name
@@ -29,6 +28,7 @@ from cyme.models.worker_options import own_without_beat
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, pause_of, scaling_of
 from cyme.values import replace
+from cyme.watching.releases.groups import enabled, kind_of
 
 RELEASE = Caller(Role.ADMIN, "a release")
 

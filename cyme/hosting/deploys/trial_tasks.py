@@ -13,32 +13,12 @@ from math import inf
 
 from msgspec import Struct, field
 
+from cyme.base.greenlets.threads import in_thread
 from cyme.brokers.answers import active_tasks, tasks_begun
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.monitors import Brokers
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
-from cyme.features.releases.rules import errors, pace
-from cyme.features.releases.rules.dropped_events import despite
-from cyme.features.releases.rules.fleet import AppInstances
-from cyme.features.releases.rules.hangs import TaskRun
-from cyme.features.releases.rules.rollout import WATCHED_MAX
-from cyme.features.releases.rules.task_comparison import Comparison, TrialWork, compare
-from cyme.features.releases.rules.task_sides import EARLIER_S, sides_of
-from cyme.features.releases.running import (
-    CONFIRM_TIMEOUT_S,
-    RUNNING_MAX,
-    RUNNING_TIMEOUT_S,
-    run_of,
-    running_tasks,
-)
-from cyme.features.releases.trial_lengths import (
-    DETAILED_S,
-)
-from cyme.features.tasks.accounts import AccountReports
-from cyme.features.tasks.missing_periods import MissingPeriods
-from cyme.features.tasks.use_cases import TaskReports
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.deploys.facts import ReleaseFacts
 from cyme.hosting.deploys.rejected_code import RejectedCode
 from cyme.models import releases
@@ -50,13 +30,33 @@ from cyme.models.records import (
 )
 from cyme.models.tasks import TaskState
 from cyme.models.workers import WorkerProgress
-from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import TaskFilter
-from cyme.monitoring.missing_periods import Span, within
-from cyme.monitoring.performance import worker_releases
 from cyme.values import replace
+from cyme.watching.accounts.record import Account
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.history.missing_periods import Span, within
+from cyme.watching.listing.filters import TaskFilter
+from cyme.watching.performance import worker_releases
+from cyme.watching.releases.rules import errors, pace
+from cyme.watching.releases.rules.dropped_events import despite
+from cyme.watching.releases.rules.fleet import AppInstances
+from cyme.watching.releases.rules.hangs import TaskRun
+from cyme.watching.releases.rules.rollout import WATCHED_MAX
+from cyme.watching.releases.rules.task_comparison import Comparison, TrialWork, compare
+from cyme.watching.releases.rules.task_sides import EARLIER_S, sides_of
+from cyme.watching.releases.running import (
+    CONFIRM_TIMEOUT_S,
+    RUNNING_MAX,
+    RUNNING_TIMEOUT_S,
+    run_of,
+    running_tasks,
+)
+from cyme.watching.releases.trial_lengths import (
+    DETAILED_S,
+)
+from cyme.watching.tasks.accounts import AccountReports
+from cyme.watching.tasks.missing_periods import MissingPeriods
+from cyme.watching.tasks.use_cases import TaskReports
 
 #: Tasks are compared this often, in seconds.
 COMPARE_S = 1.0

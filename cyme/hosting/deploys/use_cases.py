@@ -9,13 +9,6 @@ from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict
-from cyme.features.releases.groups import enabled, loading
-from cyme.features.releases.listing import ReleaseLists
-from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import AppInstances, CodeCheck
-from cyme.features.releases.rules.rollout import next_step
-from cyme.features.releases.trial_lengths import TrialLengths
-from cyme.features.releases.writer import ReleaseWriter
 from cyme.hosting.deploys.checks import ReleaseChecks
 from cyme.hosting.deploys.links import Links
 from cyme.hosting.deploys.loop import ReleaseDriver
@@ -31,6 +24,13 @@ from cyme.models.releases import STRANDING, CodeLocations, RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 from cyme.values import replace
+from cyme.watching.releases.groups import enabled, loading
+from cyme.watching.releases.listing import ReleaseLists
+from cyme.watching.releases.rules import code
+from cyme.watching.releases.rules.fleet import AppInstances, CodeCheck
+from cyme.watching.releases.rules.rollout import next_step
+from cyme.watching.releases.trial_lengths import TrialLengths
+from cyme.watching.releases.writer import ReleaseWriter
 
 #: A dry run waits this part of its remaining time for the code to load.
 LOAD_PART = 0.5

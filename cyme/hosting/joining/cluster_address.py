@@ -9,8 +9,8 @@ from __future__ import annotations
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from cyme.base.greenlets.gather import Results
 from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
-from cyme.greenlets.gather import Results
 from cyme.hosting.joining.rules import AddressChange, latest_changes
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers

@@ -10,10 +10,10 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from cyme.base.text.urls import authority_of, is_address
+from cyme.base.text.words import duration, listed
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
-from cyme.text.urls import authority_of, is_address
-from cyme.text.words import duration, listed
 
 #: A machine whose clock differs by more than this may not join, in seconds.
 CLOCK_DIFFERENCE_S_MAX: Final = 60.0

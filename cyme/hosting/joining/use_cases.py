@@ -16,11 +16,11 @@ from typing import Final
 from gevent.socket import create_connection
 from msgspec import Struct
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.text.invitations import Guest, Invitation
+from cyme.base.text.urls import host_and_port
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, InvalidRequest, NotAuthenticated
-from cyme.features.tokens.rules import ClusterToken, Purpose, State
-from cyme.features.tokens.use_cases import ClusterTokens
-from cyme.greenlets.gather import for_all
 from cyme.hosting.joining.cluster_address import ClusterAddress
 from cyme.hosting.joining.rules import (
     CallBack,
@@ -34,9 +34,9 @@ from cyme.models.access import Caller, Role, TokenMade, require
 from cyme.models.records import BranchId
 from cyme.models.requests.joining import Applicant, lack_of_tls
 from cyme.peers.remote import remote
-from cyme.text.invitations import Guest, Invitation
-from cyme.text.urls import host_and_port
 from cyme.values import repr_without
+from cyme.watching.tokens.rules import ClusterToken, Purpose, State
+from cyme.watching.tokens.use_cases import ClusterTokens
 
 #: An invitation names this many branches, so that it outlasts the failure of the first.
 NAMED_MAX: Final = 3

@@ -9,18 +9,18 @@ from collections.abc import Callable, Collection, Sequence
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
 
+from cyme.base.greenlets.background_pool import BackgroundPool
+from cyme.base.runtime.timers import timer_s
 from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError
-from cyme.events.event import EventFilter
-from cyme.greenlets.background_pool import BackgroundPool
 from cyme.hosting.placement.moves import Moves
 from cyme.models.access import Caller, Role, require
 from cyme.models.placement import PlannedMove, evacuate, rebalance
 from cyme.models.records import BranchId, Instance
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
+from cyme.store.journal.event import EventFilter
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)

@@ -11,13 +11,13 @@ from functools import cached_property
 from typing import Final
 
 from cyme.controller.use_cases import Context, UseCases
-from cyme.events.event import EventFilter
-from cyme.features.reachability.brokers import BrokerContacts
-from cyme.features.reachability.rules import Contact
 from cyme.hosting.placement.draining import Draining
 from cyme.models.access import Caller, Role
 from cyme.models.branches import INSTANCES_MAX
 from cyme.models.records import BranchId, Instance
+from cyme.store.journal.event import EventFilter
+from cyme.watching.reachability.brokers import BrokerContacts
+from cyme.watching.reachability.rules import Contact
 
 #: The pause after a move that has failed or had no target, in seconds.
 RETRY_S: Final = 30.0

@@ -10,17 +10,17 @@ from collections.abc import Callable, Collection, Mapping
 from hashlib import sha256
 from typing import Final
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.text.words import listed
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.monitors import Brokers
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import OwnerUnreachable
-from cyme.features.reachability.brokers import REACH_TIMEOUT_S, WITNESSES_MAX
-from cyme.features.reachability.rules import is_outnumbered, is_shared
-from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
 from cyme.peers.remote import remote
-from cyme.text.words import listed
+from cyme.watching.reachability.brokers import REACH_TIMEOUT_S, WITNESSES_MAX
+from cyme.watching.reachability.rules import is_outnumbered, is_shared
 
 #: The most brokers that get signs, and the most branches that one check looks for in each way.
 BROKERS_MAX: Final = 2

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.text.urls import urls_in
 from cyme.brokers.keys import broker_key
 from cyme.controller.applications import Applications
+from cyme.controller.leaders.namespaces import NAMES_MAX
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError
-from cyme.greenlets.gather import for_all
 from cyme.hosting.planning import rules
 from cyme.hosting.planning.rules import QueueUse, SharedQueues
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, env_map
-from cyme.monitoring.namespaces import NAMES_MAX
 from cyme.store.scaling import group_scalings_of
-from cyme.text.urls import urls_in
 
 #: The applications that this branch does not know yet have this many seconds to load.
 LEARN_TIMEOUT_S = 30.0

@@ -8,8 +8,8 @@ from itertools import count
 
 from msgspec import Struct
 
+from cyme.base.text.urls import parts_of, urls_in
 from cyme.models.records import Broker
-from cyme.text.urls import parts_of, urls_in
 
 #: Equal names of queues mean different queues if one of these transport options differs.
 _SEPARATING = (

@@ -9,18 +9,18 @@ import gevent
 from gevent.pool import Pool
 from msgspec import Struct
 
-from cyme.application.known import KnownApplications
-from cyme.application.settings import SettingInUse, doubts, settings_in_use
-from cyme.application.specs import broker_of
+from cyme.base.text.masking import masked_text
+from cyme.base.text.urls import is_loopback
+from cyme.base.text.words import listed
 from cyme.brokers.monitors import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.application.known import KnownApplications
+from cyme.controller.application.settings import SettingInUse, doubts, settings_in_use
+from cyme.controller.application.specs import broker_of
 from cyme.controller.applications import Applications
 from cyme.controller.proposals import Judge
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, Overloaded, WorkerStartFailed
-from cyme.features.releases.rules.faults import START_FACTOR, START_TIMEOUT_S
-from cyme.features.releases.rules.keeping import could_run
-from cyme.features.releases.writer import REASON_CHARS_MAX
 from cyme.hosting.deploys.code_check import BROKER_TIMEOUT_S
 from cyme.hosting.planning import rules
 from cyme.hosting.planning.facts import OtherApps, urls_of
@@ -34,10 +34,10 @@ from cyme.models.latest import Latest
 from cyme.models.parameters import check_options
 from cyme.models.records import EPOCH_STAMP, App, AppName, BranchId, Broker, WorkerSpec
 from cyme.peers.remote import remote
-from cyme.text.masking import masked_text
-from cyme.text.urls import is_loopback
-from cyme.text.words import listed
 from cyme.values import replace
+from cyme.watching.releases.rules.faults import START_FACTOR, START_TIMEOUT_S
+from cyme.watching.releases.rules.keeping import could_run
+from cyme.watching.releases.writer import REASON_CHARS_MAX
 
 PLANS_MAX = 8
 #: A request waits this many seconds for a plan. The same request then waits again.

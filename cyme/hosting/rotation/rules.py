@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
+from cyme.base.text.words import listed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId
-from cyme.text.words import listed
 from cyme.values import repr_without
 
 #: A branch keeps the offers of this many proposers.

@@ -9,19 +9,19 @@ import gevent
 from gevent.lock import Semaphore
 from msgspec import Struct
 
+from cyme.base.greenlets.gather import Results, for_all
+from cyme.base.runtime.timers import timer_s
+from cyme.base.text.words import listed
 from cyme.controller.shared_list import SHARE_TIMEOUT_S
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, StorageUnavailable, Unavailable
-from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.greenlets.gather import Results, for_all
 from cyme.hosting.joining.use_cases import Joining
 from cyme.hosting.rotation.interfaces import Secrets
 from cyme.hosting.rotation.rules import SecretOffer, SecretStanding, Succession, unsettled
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
-from cyme.text.words import listed
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
 
 #: The timeout for the branches to answer one step, and the time that they have to follow.
 STEP_TIMEOUT_S: Final = 4.0

@@ -8,7 +8,8 @@
 4. The driver waits for the builds and for the command before the release (``shipments``,
    ``commands``). The release then continues as any other.
 
-A spec names shipped code by its ``bundle``, and ``application.released`` puts this branch's
-directory of it into the spec. ``rules`` explains why ``--before`` cannot run twice. ``one_off``
-starts the commands of ``exec`` in the same way, and keeps them in the memory of one branch.
+A spec names shipped code by its ``bundle``, and ``controller.application.released`` puts this
+branch's directory of it into the spec. ``rules`` explains why ``--before`` cannot run twice.
+``one_off`` starts the commands of ``exec`` in the same way, and keeps them in the memory of one
+branch.
 """

@@ -15,9 +15,9 @@ from pathlib import Path
 
 from gevent.lock import RLock
 
+from cyme.base.formats.archives import DIGEST_DIGITS, digest_of
+from cyme.base.greenlets.threads import in_thread
 from cyme.errors import Conflict, InvalidRequest
-from cyme.formats.archives import DIGEST_DIGITS, digest_of
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.shipping.disk import check_room
 from cyme.models.requests.bundles import PIECE_BYTES
 from cyme.store.files import flush, replace_file

@@ -15,10 +15,10 @@ import msgspec
 from gevent.pool import Group
 from msgspec import Struct, field
 
-from cyme.application.known import KnownApplications
+from cyme.base.greenlets.threads import in_thread
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.shipping import programs
 from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.hosting.shipping.invocations import Invocation, invocation_of, note_of_written

@@ -23,8 +23,8 @@ from pathlib import Path
 
 import psutil
 
-from cyme.application.locations import location_of_worker
-from cyme.greenlets.threads import in_thread
+from cyme.base.greenlets.threads import in_thread
+from cyme.controller.application.locations import location_of_worker
 from cyme.hosting.shipping import disk
 from cyme.hosting.shipping.dependencies.files import recode_tables
 from cyme.hosting.shipping.dependencies.values import Format

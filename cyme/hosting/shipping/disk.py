@@ -6,8 +6,8 @@ import errno
 import shutil
 from pathlib import Path
 
+from cyme.base.text.sizes import rounded_size
 from cyme.interpreter.homes import as_owner
-from cyme.text.sizes import rounded_size
 
 #: This much stays free, or this part of a small disk.
 RESERVE_BYTES = 256 * 1024 * 1024

@@ -10,15 +10,15 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cyme.application.launch_variables import broker_overrides
-from cyme.application.locations import LOCATION_VARIABLE, location_of
-from cyme.application.sources import source_of
+from cyme.base.text.words import listed
 from cyme.brokers.urls import settled
+from cyme.controller.application.launch_variables import broker_overrides
+from cyme.controller.application.locations import LOCATION_VARIABLE, location_of
+from cyme.controller.application.sources import source_of
 from cyme.interpreter import as_user
 from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec, env_map
-from cyme.text.words import listed
 from cyme.values import replace, repr_without
 from cyme.worker_protocol.other_user import HOME_VARIABLE
 

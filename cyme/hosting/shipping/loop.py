@@ -12,12 +12,15 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from msgspec import Struct
 
-from cyme.application.builds import build_name
-from cyme.application.known import KnownApplications
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
+from cyme.base.text.import_errors import missing_module
+from cyme.base.text.sizes import rounded_size
+from cyme.base.text.words import listed
+from cyme.controller.application.builds import build_name
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError, WorkerStartFailed
-from cyme.features.releases.rules import keeping
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.dependencies import offers
 from cyme.hosting.shipping.directories import BundleDirectories
@@ -29,10 +32,7 @@ from cyme.models.bundles import Build, StepState
 from cyme.models.latest import Latest
 from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.peers.remote import remote
-from cyme.runtime.timers import timer_s
-from cyme.text.import_errors import missing_module
-from cyme.text.sizes import rounded_size
-from cyme.text.words import listed
+from cyme.watching.releases.rules import keeping
 
 logger = logging.getLogger(__name__)
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from pathlib import Path, PurePosixPath
 
-from cyme.formats.data_files import CURE, has_data
-from cyme.greenlets.threads import in_thread
+from cyme.base.formats.data_files import CURE, has_data
+from cyme.base.greenlets.threads import in_thread
 from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.models import bundles
 from cyme.models.application import Application

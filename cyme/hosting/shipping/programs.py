@@ -12,10 +12,10 @@ from pathlib import Path
 
 import gevent.os
 
+from cyme.base.text.masking import masked_text, secrets_of
 from cyme.errors import CymeError
 from cyme.interpreter.children import spawn
 from cyme.interpreter.programs import KILL_AFTER_S, Interpreter, Program, may_execute
-from cyme.text.masking import masked_text, secrets_of
 
 #: A program may run for this many seconds.
 PROGRAM_S = 3600.0

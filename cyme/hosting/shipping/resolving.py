@@ -9,6 +9,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cyme.base.text.words import first_few, listed
 from cyme.hosting.shipping.dependencies import finding, images, offers, pythons, reading
 from cyme.hosting.shipping.dependencies.files import NotUnderstood, project_in, recode_tables
 from cyme.hosting.shipping.dependencies.syntax import normal
@@ -17,7 +18,6 @@ from cyme.hosting.shipping.locks import ITSELF, Lock
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.hosting.shipping.tools import OWN_MINOR, Tools
 from cyme.models.requests.bundles import Choices
-from cyme.text.words import first_few, listed
 
 #: Stands for the lock of an app that has none.
 NO_LOCK = Lock(

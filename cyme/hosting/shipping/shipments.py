@@ -6,7 +6,6 @@ from contextlib import suppress
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest
-from cyme.features.releases.rules.keeping import could_run
 from cyme.hosting.shipping.commands import ReleaseCommands
 from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.rules import progress
@@ -15,6 +14,7 @@ from cyme.models.parameters import check_command
 from cyme.models.records import App, BranchId, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import RolloutOptions
 from cyme.values import replace
+from cyme.watching.releases.rules.keeping import could_run
 
 #: A branch has this many seconds for its report.
 REPORT_TIMEOUT_S = 2.0

@@ -16,7 +16,8 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 from uv import find_uv_bin
 
-from cyme.formats import archives
+from cyme.base.formats import archives
+from cyme.base.text.words import listed
 from cyme.hosting.shipping import disk, programs, uv_variables
 from cyme.hosting.shipping.dependencies import exports, pythons
 from cyme.hosting.shipping.dependencies.files import NotUnderstood
@@ -32,7 +33,6 @@ from cyme.hosting.shipping.locks import ITSELF, Lock
 from cyme.hosting.shipping.programs import BuildFailed, Output
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
-from cyme.text.words import listed
 from cyme.values import replace
 from cyme.worker_protocol.other_user import HOME_VARIABLE
 

@@ -13,6 +13,7 @@ import msgspec
 from gevent.pool import Pool
 from msgspec import Struct
 
+from cyme.base.formats import archives
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import (
     CymeError,
@@ -22,7 +23,6 @@ from cyme.errors import (
     StorageUnavailable,
     TooLarge,
 )
-from cyme.formats import archives
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.dependencies.pythons import minor_of
 from cyme.hosting.shipping.directories import BundleDirectories

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from cyme.formats.archives import GIT_ARCHIVAL
+from cyme.base.formats.archives import GIT_ARCHIVAL
 
 #: uv does not read pip's variables, and would look for a private package on the public index.
 _OF_PIP = {

@@ -18,10 +18,11 @@ from contextlib import ExitStack
 import gevent
 from gevent.pool import Pool
 
-from cyme.application.builds import Builds
-from cyme.application.known import LoadedApplications
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.builds import Builds
+from cyme.controller.application.known import LoadedApplications
 from cyme.errors import BrokerRefused, Conflict, CymeError, WorkerStartFailed
 from cyme.hosting.supervisor.managed_instance import COLD_START, ManagedInstance
 from cyme.hosting.supervisor.managed_instances import ManagedInstances
@@ -49,7 +50,6 @@ from cyme.hosting.supervisor.rules.state import (
 )
 from cyme.models import releases
 from cyme.models.workers import CodeVersion, Process
-from cyme.runtime.timers import timer_s
 
 logger = logging.getLogger(__name__)
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 
-from cyme.application.known import SpecInUse
-from cyme.application.launch import launch_of
-from cyme.application.released import as_named, digest_with_code, wanted_spec
-from cyme.application.settings import soft_shutdown_s
-from cyme.application.sources import source_of
-from cyme.application.specs import (
+from cyme.controller.application.known import SpecInUse
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.released import as_named, digest_with_code, wanted_spec
+from cyme.controller.application.settings import soft_shutdown_s
+from cyme.controller.application.sources import source_of
+from cyme.controller.application.specs import (
     WorkerDefaults,
     consumed_queues,
     direct_queue_of,

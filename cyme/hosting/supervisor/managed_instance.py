@@ -10,6 +10,7 @@ from typing import NamedTuple
 from gevent import Greenlet
 from msgspec import Struct, field
 
+from cyme.base.text.masking import masked_text, secrets_of
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitor import PollAnswer, PolledNodes
 from cyme.hosting.supervisor.interfaces import Workers
@@ -19,6 +20,7 @@ from cyme.hosting.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.hosting.supervisor.rules.running import ANSWERS, HELD_UP, MISSED_SHOWN, WORKS
 from cyme.hosting.supervisor.rules.state import DesiredState, Memory, ObservedState
 from cyme.models.application import Application, ApplicationSource
+from cyme.models.figures.vitals import LISTED_PROCESSES_MAX, InstanceVitals, ProcessMemory
 from cyme.models.latest import Latest
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import (
@@ -29,8 +31,6 @@ from cyme.models.status import (
     InstanceStatus,
 )
 from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
-from cyme.monitoring.vitals import LISTED_PROCESSES_MAX, InstanceVitals, ProcessMemory
-from cyme.text.masking import masked_text, secrets_of
 from cyme.values import replace
 
 #: The age of a worker that was found running and not observed yet, in seconds.

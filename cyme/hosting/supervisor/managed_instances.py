@@ -26,9 +26,9 @@ from collections.abc import Callable
 
 from gevent.event import Event as Signalled
 
-from cyme.application.known import SpecInUse
-from cyme.application.specs import WorkerDefaults, explicit_spec
-from cyme.events.log import Journal
+from cyme.base.clock import Clock
+from cyme.controller.application.known import SpecInUse
+from cyme.controller.application.specs import WorkerDefaults, explicit_spec
 from cyme.hosting.supervisor.desired_state import follow_record
 from cyme.hosting.supervisor.interfaces import Workers
 from cyme.hosting.supervisor.managed_instance import ManagedAs, ManagedInstance
@@ -37,11 +37,11 @@ from cyme.hosting.supervisor.rules import decide
 from cyme.hosting.supervisor.rules.state import Decision, Leaving, Memory, Stop
 from cyme.hosting.supervisor.substitutes import Substitutes
 from cyme.models.application import FindApplication
-from cyme.models.clock import Clock
 from cyme.models.names import direct_queue, node_name
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
 from cyme.models.workers import Process
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from math import inf
 
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.supervisor.managed_instance import ManagedInstance, MemorySample
 from cyme.hosting.supervisor.managed_instances import ManagedInstances
 from cyme.hosting.supervisor.rules.memory_growth import with_sample

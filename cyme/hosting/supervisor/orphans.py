@@ -17,19 +17,19 @@ from math import inf
 import gevent
 from msgspec import Struct, field
 
-from cyme.application.specs import broker_of
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.monitors import Brokers
+from cyme.controller.application.specs import broker_of
 from cyme.errors import CymeError
-from cyme.events.log import Journal
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.supervisor.rules.orphans import Orphan, orphans
 from cyme.models.application import FindApplication
-from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker, Instance, Record
 from cyme.models.records.tombstones import is_old
-from cyme.runtime.timers import timer_s
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import BranchId
-from cyme.monitoring.local_workers import LocalWorkers
 from cyme.peers.peers import Peers
+from cyme.watching.workers.local_workers import LocalWorkers
 
 PREDECESSOR_CHECK_PERIOD_S = 1.0
 #: The timeout for other branches to report the uptimes of their workers, in seconds.

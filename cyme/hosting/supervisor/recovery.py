@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.text.words import counted
 from cyme.brokers.interfaces import OwnWorkers
 from cyme.brokers.monitor import BrokerMonitor
 from cyme.brokers.monitors import Brokers
-from cyme.events.log import Journal
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.task_events import why_returned
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
-from cyme.text.words import counted
 
 RECOVERY_PERIOD_S: Final = 3.0
 

@@ -20,15 +20,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Mapping
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.brokers.interfaces import Control, ProbeOf, QueueProbe
 from cyme.brokers.monitors import Brokers
 from cyme.errors import CymeError
-from cyme.events.log import Journal
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.supervisor.managed_instance import ManagedInstance
 from cyme.models.records import EPOCH_STAMP, AppName, Broker, Queue, QueueName
-from cyme.monitoring.queues import QueuePollers
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
+from cyme.watching.queues.monitor import QueuePollers
 
 logger = logging.getLogger(__name__)
 

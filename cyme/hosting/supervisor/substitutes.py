@@ -12,13 +12,13 @@ from contextlib import suppress
 
 from msgspec import Struct
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.runtime.timers import timer_s
 from cyme.brokers.monitors import Brokers
 from cyme.errors import CymeError
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.names import node_name
 from cyme.models.records import Broker
-from cyme.runtime.timers import timer_s
 
 SUBSTITUTE_PERIOD_S = timer_s(5.0)
 SUBSTITUTE_TIMEOUT_S = 2.0

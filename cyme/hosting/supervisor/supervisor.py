@@ -18,11 +18,11 @@ from math import inf
 
 import gevent
 
-from cyme.application.builds import Builds
-from cyme.application.known import LoadedApplications
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitors import Brokers
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.controller.application.builds import Builds
+from cyme.controller.application.known import LoadedApplications
 from cyme.hosting.supervisor.actions import LEARN_PERIOD_S, ActionRunner
 from cyme.hosting.supervisor.desired_state import concerned
 from cyme.hosting.supervisor.earlier_workers import earlier_workers, task_holders
@@ -41,14 +41,14 @@ from cyme.hosting.supervisor.rules.running import trouble_of
 from cyme.hosting.supervisor.rules.state import Situation, Timeouts
 from cyme.hosting.supervisor.start_slots import may_start
 from cyme.hosting.supervisor.turns import RestartTurns
+from cyme.models.figures.histogram import Histogram
+from cyme.models.figures.vitals import InstanceVitals
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
 from cyme.models.status import NO_SUCCESSOR, UNSEEN, ChangeState, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
-from cyme.monitoring.histogram import Histogram
-from cyme.monitoring.measures import RECONCILE_BOUNDS_S
-from cyme.monitoring.vitals import InstanceVitals
 from cyme.values import replace
+from cyme.watching.vitals.measures import RECONCILE_BOUNDS_S
 
 logger = logging.getLogger(__name__)
 

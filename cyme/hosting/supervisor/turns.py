@@ -7,8 +7,8 @@ the worst result is that two instances restart at the same time.
 
 from __future__ import annotations
 
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.clock import Clock
+from cyme.base.clock import Clock
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import BranchId
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote

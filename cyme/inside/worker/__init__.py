@@ -29,7 +29,7 @@ diagnosis both apply it.
 
 ``worker_protocol.storage`` has the budget (``docs/reference/budget.rst``) of the data that may give
 way. Workers apply it as they write (``storage``), and the event leader in between
-(``monitoring.broker_budgets``).
+(``watching.queues.broker_budgets``).
 
 An attached worker gets the same additions, apart from ``SUPERVISED_ONLY``. ``worker/setup.py``
 copies their modules into the wheel ``cyme-worker``, and renames the package in each ``from cyme...

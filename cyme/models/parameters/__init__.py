@@ -12,6 +12,10 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import cast
 
+from cyme.base.text.arguments import keys_in
+from cyme.base.text.masking import masked_text
+from cyme.base.text.sizes import size_form
+from cyme.base.text.urls import check, parts_of, urls_in
 from cyme.errors import Fault, InvalidRequest
 from cyme.models import bundles
 from cyme.models.application import Application
@@ -42,10 +46,6 @@ from cyme.models.worker_options import (
 )
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
-from cyme.text.arguments import keys_in
-from cyme.text.masking import masked_text
-from cyme.text.sizes import size_form
-from cyme.text.urls import check, parts_of, urls_in
 
 ENV_VARIABLES_MAX = 256
 ENV_CHARS_MAX = 32_768

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import parse_qsl, urlsplit
 
+from cyme.base.text.urls import urls_in
 from cyme.models.access import Role
 from cyme.models.parameters.schemes import (
     SAFE_BACKEND_SCHEMES,
@@ -16,7 +17,6 @@ from cyme.models.worker_options import (
 )
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
-from cyme.text.urls import urls_in
 
 #: Query options of a broker or backend URL that name neither code nor files. Celery passes all
 #: options to the client's classes, which import some, such as ``credential_provider``.

@@ -1,7 +1,7 @@
 """Releases: which settings and which code each worker of an app runs with.
 
 A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
-step. ``cyme.features.releases`` chooses the steps. This package defines what the record means
+step. ``cyme.watching.releases`` chooses the steps. This package defines what the record means
 (``meaning``), how a release starts and what it writes into its app (``steps``), and what a rollback
 restores (``undoing``, ``restoring``). Other packages import all names from here.
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 
+from cyme.base.text.masking import is_secret
+from cyme.base.text.urls import masked_in, parts_of, secrets_in
 from cyme.models.records import WorkerSpec, env_map
 from cyme.models.trust import urls_of, with_notes_of
-from cyme.text.masking import is_secret
-from cyme.text.urls import masked_in, parts_of, secrets_in
 from cyme.values import replace
 
 #: A password in a connection string or a setting, such as ``host=db password=hush``.

@@ -16,6 +16,7 @@ from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
+from cyme.base.text.urls import parts_of
 from cyme.errors import InvalidRequest
 from cyme.models.fields import Kind
 from cyme.models.names import NAME_CHARS_MAX
@@ -33,7 +34,6 @@ from cyme.models.records import (
     parameters_of_kind,
 )
 from cyme.models.unknown import UnknownFields, known_fields
-from cyme.text.urls import parts_of
 from cyme.values import replace
 
 #: A value for each field of a model. The driver decides the types on reading, hence Any.

@@ -22,8 +22,8 @@ from urllib.parse import SplitResult, unquote_to_bytes
 
 import peewee
 
+from cyme.base.runtime import sqlite_library
 from cyme.errors import DatabaseUnusable, DirectoryLocked, SettingsError, StorageUnavailable
-from cyme.runtime import sqlite_library
 from cyme.store.database.backend import Backend, run
 from cyme.store.database.faults import cause_of, first_line
 from cyme.store.files import flush, lock_file

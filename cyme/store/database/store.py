@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Self, cast
 from urllib.parse import urlsplit
 
+from cyme.base.text.urls import masked
 from cyme.errors import DatabaseUnusable, DeadlineExceeded, SettingsError, StorageUnavailable
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, Schedule
 from cyme.store.database import models, results
@@ -18,7 +19,6 @@ from cyme.store.database.servers import Mysql, Postgres
 from cyme.store.database.session import CombinableWork, DatabaseSession
 from cyme.store.database.sqlite import Sqlite
 from cyme.store.database.writer import Writer
-from cyme.text.urls import masked
 
 LOAD_TIMEOUT_S = 60.0
 RESULT_TIMEOUT_S = 10.0

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 from kombu import compression as registry
 
+from cyme.base.formats.compressed import UnpacksTooLarge
 from cyme.brokers.connection import compression
 from cyme.brokers.connection.serializers import read, written
-from cyme.formats.compressed import UnpacksTooLarge
 
 
 @pytest.mark.parametrize("name", ["json", "msgpack"])

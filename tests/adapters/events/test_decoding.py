@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cyme.base.text.arguments import VALUE_CHARS_MAX, ArgumentMask
 from cyme.brokers.events.decoding import BATCH_MAX, ENVELOPE, MESSAGE_BYTES_MAX
 from cyme.brokers.events.own_states import own_state
 from cyme.models.task_events import (
@@ -19,8 +20,7 @@ from cyme.models.task_events import (
     Usage,
     WorkerEvent,
 )
-from cyme.monitoring.values.event_gate import EventGate
-from cyme.text.arguments import VALUE_CHARS_MAX, ArgumentMask
+from cyme.watching.values.event_gate import EventGate
 from cyme.worker_protocol.cancelled_ids import tombstone_of
 from cyme.worker_protocol.commands import RETURNED_EVENT, TYPES_AT_BROKER
 from tests.support.events import events_in

@@ -9,11 +9,11 @@ import pytest
 from celery import Celery
 from kombu import compression, serialization
 
+from cyme.base.text.corrections import Correction
 from cyme.brokers.task_interfaces import Corrected
 from cyme.brokers.tasks.corrected_messages import Message, corrected_message, shape_of
 from cyme.errors import InvalidRequest
 from cyme.models.tasks import CallShape
-from cyme.text.corrections import Correction
 
 AMQP = Celery(set_as_current=False).amqp
 VALUES = (2**63, 10.0, "two\nlines \U0001f600", b"\xff")

@@ -8,8 +8,8 @@ from falcon import testing
 from cyme.api.flower import tasks as routes
 from cyme.api.streaming import long_replies
 from cyme.errors import Unavailable
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.peers.late_branches import note_late
+from cyme.watching.attempts.snapshot import TaskSnapshot
 from tests.doubles import spy, stub
 
 COUNT = 10

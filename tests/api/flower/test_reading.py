@@ -6,8 +6,8 @@ import pytest
 
 from cyme.api.flower.search import BadQuery, compiled
 from cyme.models.task_events import RECEIVED, STARTED, SUCCEEDED, TaskEvent, WorkerEvent
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.heard_workers import WORKER_KEPT_S
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.ledger.heard_workers import WORKER_KEPT_S
 from tests.api.branch import ADMIN
 from tests.api.test_watched_workers import NODE
 from tests.doubles import spy, stub

@@ -3,10 +3,10 @@
 import pytest
 
 from cyme.api.flower.workers import ANSWERS_KEPT_S
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.records import Broker
 from cyme.models.running_workers import WorkerProfile
 from cyme.models.task_events import RECEIVED, TaskEvent, TaskEventKind, WorkerEvent
-from cyme.monitoring.vitals import QueueVitals
 from tests.api.test_watched_workers import NODE
 from tests.controller.house import ADMIN
 from tests.doubles import stub

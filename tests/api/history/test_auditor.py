@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.audit.rules import LOCAL_CHANGES, STRANGERS
+from cyme.watching.audit.rules import LOCAL_CHANGES, STRANGERS
 from tests.api.branch import OPERATOR, VIEWER
 
 

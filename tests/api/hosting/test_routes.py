@@ -2,10 +2,10 @@
 
 import pytest
 
+from cyme.api.service.service import Service
 from cyme.branch.offline.stand_ins import unsupported
 from cyme.errors import Conflict
 from cyme.models.requests.bundles import Choices
-from cyme.service.service import Service
 from tests.api.branch import ADMIN, TOKENS, client_of
 from tests.api.routing import quick_app
 from tests.doubles import stub

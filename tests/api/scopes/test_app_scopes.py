@@ -7,12 +7,12 @@ import pytest
 from cyme.api.app import create_app
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application, Declaration
+from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.inspection import WorkerAnswer
 from cyme.models.records import ReleaseState
 from cyme.models.running_workers import Announcement, WorkerProfile
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import EarlierWorker
-from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.api.branch import ADMIN, BRANCH_ID, client_of
 from tests.api.routing import quick_app
 from tests.api.test_app_tokens import CALLERS, CI, ok, with_two_apps  # noqa: F401 - "client"

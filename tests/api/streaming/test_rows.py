@@ -2,9 +2,9 @@
 
 import pytest
 
+from cyme.api.http.stream_client import StreamClient
 from cyme.api.streaming import rows
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.http.stream_client import StreamClient
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Clearance
 from tests.doubles import double, recorder, spy
 

@@ -7,13 +7,13 @@ import zlib
 
 import pytest
 
+from cyme.base.formats import backup_format
+from cyme.base.formats.backup_format import Member, Packer
 from cyme.branch import directory
 from cyme.branch.hosting.backup_contents import COPIED, GATHERED, LEFT_OUT, MACHINE_SETTINGS
 from cyme.branch.hosting.setup.unpacking import checked_backup, unpack_files
+from cyme.branch.settings import TABLE
 from cyme.errors import SettingsError
-from cyme.formats import backup_format
-from cyme.formats.backup_format import Member, Packer
-from cyme.settings import TABLE
 from cyme.version import __version__
 from tests.house.checkout import ROOT
 

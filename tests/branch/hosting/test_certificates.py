@@ -7,13 +7,13 @@ from contextlib import contextmanager
 
 import pytest
 
+from cyme.api.http.server import HttpServer, tls_context
+from cyme.base.text.urls import CLUSTER_SERVER_NAME
 from cyme.branch.hosting.certificates import BranchCertificate, Subject
 from cyme.client.errors import ConnectionFailed
 from cyme.client.pinning import PROOF_S, pinned
 from cyme.hosting.cluster.authority import Authority
 from cyme.hosting.cluster.keyring import CHAIN_MAX
-from cyme.http.server import HttpServer, tls_context
-from cyme.text.urls import CLUSTER_SERVER_NAME
 from tests.certificates import self_signed
 
 SECRET = b"s" * 32

@@ -7,11 +7,11 @@ from cyme.branch.hosting import cluster_setup
 from cyme.branch.hosting.certificates import hosts_of
 from cyme.branch.hosting.cluster_setup import ClusterSetup
 from cyme.branch.hosting.half import HostingHalf
+from cyme.branch.settings import Address, Loaded, Settings
 from cyme.errors import DuplicateBranch, SettingsError
 from cyme.hosting.cluster.sockets.links import ZmqLinks
 from cyme.models.branches import BranchInfo
 from cyme.peers.peers import Peers
-from cyme.settings import Address, Loaded, Settings
 from tests.branch.parts import base_in
 from tests.doubles import double, recorder
 from tests.support import FakeMembers

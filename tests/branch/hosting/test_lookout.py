@@ -10,10 +10,10 @@ from cyme.branch.hosting.certificates import BranchCertificate, Subject
 from cyme.branch.hosting.membership import lookout
 from cyme.branch.hosting.membership.address_file import read_hosts
 from cyme.branch.hosting.membership.keys import open_keyring
+from cyme.branch.settings import Settings
 from cyme.errors import SettingsError
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.peers.peers import Peers
-from cyme.settings import Settings
 from tests.api.echo import serving
 from tests.client.scripts import fake_time
 from tests.support import FakeMembers

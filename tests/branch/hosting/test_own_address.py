@@ -6,7 +6,7 @@ import pytest
 
 from cyme.branch.hosting.membership import own_address
 from cyme.branch.hosting.membership.own_address import nearest
-from cyme.settings import load
+from cyme.branch.settings import load
 
 OF_0_4 = "# cyme-branch --help lists all settings. Restart the branch after a change.\n"
 

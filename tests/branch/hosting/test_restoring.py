@@ -7,20 +7,20 @@ from unittest.mock import create_autospec
 
 import pytest
 
+from cyme.base.formats.backup_format import FIRST, BadBackup, Member, Packer, read_backup
 from cyme.branch import directory as names
 from cyme.branch.hosting.backup_contents import own_members
 from cyme.branch.hosting.setup import commands, restoring
 from cyme.branch.hosting.setup.machine import Machine
 from cyme.branch.hosting.setup.process import DetachedProcess
 from cyme.branch.hosting.setup.unpacking import checked_backup, unpack_files, write_records
+from cyme.branch.settings import load
 from cyme.branch.tokens import TokenFile
 from cyme.errors import SettingsError
-from cyme.formats.backup_format import FIRST, BadBackup, Member, Packer, read_backup
 from cyme.hosting.backups.check_file import CheckState, read_state, write_state
 from cyme.hosting.cluster.secret import ensure_secret
 from cyme.models.access import Role
 from cyme.models.records import Instance
-from cyme.settings import load
 from cyme.store.database.store import Database
 from cyme.values import replace
 from cyme.version import __version__
@@ -191,6 +191,6 @@ def test_root_restores_for_the_user_of_the_service(back_up, restore, directory, 
 
 def test_a_backup_of_another_format_is_refused(back_up, monkeypatch):
     path = back_up()
-    monkeypatch.setattr("cyme.formats.backup_format.FORMAT", 0)
+    monkeypatch.setattr("cyme.base.formats.backup_format.FORMAT", 0)
     with pytest.raises(BadBackup, match="needs Cyme"):
         read_backup(path)

@@ -5,8 +5,8 @@ import pytest
 from cyme.branch.hosting.setup.addresses import likely
 from cyme.branch.hosting.setup.machine import Machine, settings_of
 from cyme.branch.hosting.setup.process import DetachedProcess
+from cyme.branch.settings import load
 from cyme.errors import SettingsError, StartupError
-from cyme.settings import load
 
 
 @pytest.mark.parametrize(

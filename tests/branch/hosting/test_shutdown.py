@@ -10,8 +10,8 @@ import zmq
 from cyme.branch.cluster_memory import ClusterMemory, LastLife
 from cyme.branch.directory import BranchDirectory
 from cyme.branch.hosting import farewell, shutdown, supervision
+from cyme.branch.settings import Settings
 from cyme.errors import OwnerUnreachable, StartupError
-from cyme.settings import Settings
 from tests.client.scripts import fake_time
 from tests.doubles import double
 

@@ -1,7 +1,7 @@
 """``--log-workers`` copies each new line of the workers' logs once."""
 
+from cyme.base.text.urls import MASK
 from cyme.branch.hosting.worker_lines import WorkerLines
-from cyme.text.urls import MASK
 from tests.waiting import eventually
 
 

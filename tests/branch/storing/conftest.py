@@ -9,18 +9,18 @@ import psycopg
 import pytest
 
 from cyme.branch.directory import TASKS_FILE
+from cyme.branch.settings import Loaded, Settings
 from cyme.branch.shutdown_stack import ShutdownStack
 from cyme.branch.storing import files
 from cyme.branch.storing.mirror import Mirror
 from cyme.branch.storing.serving import StoredWatch
-from cyme.monitoring.history import rows
-from cyme.monitoring.history.columns import id_text
-from cyme.monitoring.history.volume_file import Batch, write_original
-from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.settings import Loaded, Settings
+from cyme.watching.history import rows
+from cyme.watching.history.columns import id_text
+from cyme.watching.history.volume_file import Batch, write_original
+from cyme.watching.history.writer import DAY_S, HistoryWriter
 from tests import servers
-from tests.monitoring.history import tasks
 from tests.waiting import eventually
+from tests.watching.history import tasks
 
 NOW = float(int(time.time())) - 7200
 BROKER = "redis://:hunter2@localhost:6379/0"

@@ -8,11 +8,11 @@ import pytest
 from cyme.branch.directory import MUTES_FILE, database_url
 from cyme.branch.registry import ADMIN_TOKEN_FILE
 from cyme.branch.storing.server import PART_BYTES
-from cyme.features.audit.file import AUDIT_FILE, AuditFile
 from cyme.models.records import App, Broker, Release, ReleaseKind, Revision, Stamp, WorkerSpec
 from cyme.store.database.records import broker_digest
 from cyme.store.database.store import Database
 from cyme.values import replace
+from cyme.watching.audit.file import AUDIT_FILE, AuditFile
 from tests.branch.storing.conftest import BROKER
 
 pytestmark = pytest.mark.postgres

@@ -5,15 +5,15 @@ import time
 import pytest
 
 from cyme.branch.storing import index, mirror
-from cyme.monitoring.attempts.attempt import Attempt, Cause
-from cyme.monitoring.attempts.snapshot import FIELDS
-from cyme.monitoring.history import schema
-from cyme.monitoring.history.volume_file import Batch, write_original
-from cyme.monitoring.history.writer import DAY_S
-from cyme.monitoring.missing_periods import Span
-from cyme.monitoring.performance.runs import Run, Series
+from cyme.watching.attempts.attempt import Attempt, Cause
+from cyme.watching.attempts.snapshot import FIELDS
+from cyme.watching.history import schema
+from cyme.watching.history.missing_periods import Span
+from cyme.watching.history.volume_file import Batch, write_original
+from cyme.watching.history.writer import DAY_S
+from cyme.watching.performance.runs import Run, Series
 from tests.branch.storing.conftest import NOW, run, task
-from tests.monitoring.history.tasks import writer
+from tests.watching.history.tasks import writer
 
 pytestmark = pytest.mark.postgres
 

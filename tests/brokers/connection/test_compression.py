@@ -6,14 +6,14 @@ import celery
 import pytest
 from kombu import Message, compression
 
+from cyme.base.formats.compressed import inflated
 from cyme.brokers.connection import compression as limited
 from cyme.brokers.tasks.outcomes import outcome_of
 from cyme.brokers.tasks.stores import RedisStore
 from cyme.errors import TooLarge
-from cyme.formats.compressed import inflated
 from cyme.models.records import Broker
-from cyme.monitoring import handover
-from cyme.monitoring.history import volume_file
+from cyme.watching.collecting import handover
+from cyme.watching.history import volume_file
 from tests.brokers.tasks.ground import unique
 
 MIB = 2**20

@@ -13,8 +13,8 @@ import pytest
 
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.errors import AWAIT_LOAD, BrokerUnavailable
-from cyme.features.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
 from cyme.models.records import Broker, BrokerOptions
+from cyme.watching.workers.interfaces import WORKER_SURVEY_TIMEOUT_S
 from tests.launches import unique
 from tests.waiting import eventually
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import celery
 
-from cyme.application.launch_variables import _declarations
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.brokers.tasks.routes import direct_route
+from cyme.controller.application.launch_variables import _declarations
 from cyme.errors import StorageUnavailable
 from cyme.interpreter.programs import Interpreter
 from cyme.models.records import AppName, Broker, Queue, QueueName, Stamp

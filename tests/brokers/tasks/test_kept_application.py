@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from cyme.application.loader import ApplicationLoader
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks import application, kept_application
+from cyme.controller.application.loader import ApplicationLoader
 from cyme.errors import BrokerUnavailable, InvalidRequest
 from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource

@@ -5,6 +5,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from cyme.base.text.invitations import Guest, Invitation
 from cyme.cli import logins
 from cyme.cli.exits import Exit
 from cyme.client.addresses import address_of
@@ -20,7 +21,6 @@ from cyme.client.replies.cluster import (
     RotationInfo,
     RotationPlanInfo,
 )
-from cyme.text.invitations import Guest, Invitation
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 

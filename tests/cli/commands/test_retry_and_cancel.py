@@ -5,7 +5,7 @@ import pytest
 from cyme.cli.exits import Exit
 from cyme.client import Client
 from cyme.client.replies.tasks import CancelledInfo, ContinuedInfo, TaskRetryInfo
-from cyme.features.cancelling.report import Outcome
+from cyme.watching.cancelling.report import Outcome
 
 pytestmark = pytest.mark.usefixtures("still_branch")
 

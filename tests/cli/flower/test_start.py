@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from cyme.branch.settings.kinds import Address
+from cyme.branch.settings.sources import load
 from cyme.cli.exits import Exit
 from cyme.cli.flower import directories
 from cyme.cli.flower.options import IDLE
-from cyme.settings.kinds import Address
-from cyme.settings.sources import load
 
 BROKER = "redis://:broker-secret@127.0.0.1:1/0"
 

@@ -7,9 +7,9 @@ import pytest
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_env_files
+from cyme.cli.importing.files import services_in
+from cyme.cli.importing.services import Sources
 from cyme.cli.project.variables import variables_in
-from cyme.importing.files import services_in
-from cyme.importing.services import Sources
 from tests.cli.dev.projects import write
 
 

@@ -4,10 +4,10 @@ import tomllib
 
 import pytest
 
+from cyme.base.text.urls import MASK
 from cyme.client.fleet import Fleet, FleetApp
 from cyme.client.fleet.exporting import Exported, Verbatim, written
 from cyme.client.fleet.procfile import as_procfile
-from cyme.text.urls import MASK
 
 
 def table(parameters):

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from cyme.base.formats import archives
 from cyme.client.errors import InvalidRequest
 from cyme.client.git_versions import archival_files
 from cyme.client.packing import packed
-from cyme.formats import archives
 from tests.client.test_packing import pack, write
 
 ANSWERS = {"log": "c0ffee c0f 2026-01-01", "describe": "v1-0-gc0f", "rev-parse": "c0ffee"}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.application.environment import MARKER
+from cyme.controller.application.environment import MARKER
 from cyme.hosting.adoption.foreign_workers import LocalForeignWorkers
 from tests.hosting.process_table import made_table  # noqa: F401 - the fixture "table"
 

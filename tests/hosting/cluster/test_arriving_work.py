@@ -5,8 +5,8 @@ import msgpack
 import pytest
 from msgspec import Struct
 
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.errors import Conflict, NotSupported, StorageUnavailable, Unavailable
-from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster import background
 from cyme.hosting.cluster.background import RecordMerger
 from cyme.hosting.cluster.codec import rows

@@ -6,9 +6,8 @@ import gevent
 import pytest
 from gevent.event import Event
 
+from cyme.base.greenlets.rate_limit import RateLimit
 from cyme.errors import Overloaded, OwnerUnreachable
-from cyme.events.log import Journal
-from cyme.greenlets.rate_limit import RateLimit
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.codec.call_errors import decode_error
 from cyme.hosting.cluster.codec.calls import encode
@@ -24,10 +23,11 @@ from cyme.hosting.cluster.protocol.node import NodeSettings
 from cyme.hosting.cluster.protocol.ownership import REHOMED_MAX
 from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.hosting.cluster.rpc import PERFORMING_MAX
-from cyme.monitoring.local_workers import LocalWorkers
 from cyme.peers.remote import CALLS, RemoteCall
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
+from cyme.watching.workers.local_workers import LocalWorkers
 from tests.doubles import double
 from tests.rules.cluster import known
 from tests.rules.cluster.nodes import beat, gossip_item, hello, profile, sender, statement

@@ -5,8 +5,8 @@ import logging
 import gevent
 import pytest
 
+from cyme.base.greenlets.rate_limited_log import RateLimitedLog
 from cyme.errors import StorageFull
-from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.hosting.cluster import background
 from cyme.hosting.cluster.background import KnownAddresses
 from tests.support import FakeClock

@@ -5,11 +5,10 @@ from functools import partial
 import gevent
 import pytest
 
-from cyme.application.released import wanted_spec
-from cyme.application.specs import WorkerDefaults
 from cyme.brokers import monitors
 from cyme.brokers.monitors import Brokers
-from cyme.events.log import Journal
+from cyme.controller.application.released import wanted_spec
+from cyme.controller.application.specs import WorkerDefaults
 from cyme.hosting.cluster import liveness_check as examiner_module
 from cyme.hosting.cluster.liveness_check import POLLS, LivenessCheck
 from cyme.hosting.cluster.protocol.ownership_policy import Availability
@@ -17,6 +16,7 @@ from cyme.models.application import no_application
 from cyme.models.records import EPOCH_STAMP, App, Broker, Instance, ReleaseState
 from cyme.models.records import WorkerSpec as Spec
 from cyme.models.workers import Launch
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
 from tests.rules.releases.samples import NEW, deploy

@@ -14,7 +14,6 @@ from cyme.errors import (
     StorageUnavailable,
     WorkerStartFailed,
 )
-from cyme.events.log import Journal
 from cyme.hosting.cluster.codec import wire
 from cyme.hosting.cluster.codec.call_errors import encode_error
 from cyme.hosting.cluster.driver import Driver
@@ -25,6 +24,7 @@ from cyme.hosting.cluster.protocol.fence import STALL_S
 from cyme.hosting.cluster.protocol.messages import Answer, Call
 from cyme.hosting.cluster.protocol.node import NodeSettings
 from cyme.models.status import InstanceState
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
 from tests.controller import house as _use_cases  # noqa: F401 - declares the remote calls

@@ -9,12 +9,6 @@ from hypothesis import strategies as st
 
 from cyme.controller.queues import QUEUES_PAUSED_MAX
 from cyme.errors import ProtocolError, TooLarge
-from cyme.features.releases.rules.rollout import EXCUSED_MAX, TRIAL_MAX
-from cyme.features.releases.writer import REASON_CHARS_MAX
-from cyme.features.schedules.rules.changes import (
-    ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX,
-)
-from cyme.features.schedules.use_cases import MESSAGE_CHARS_MAX
 from cyme.hosting.cluster.codec import messages as rows
 from cyme.hosting.cluster.codec.rows import DEPTH_MAX, MEMBERS_MAX, count_elements
 from cyme.hosting.cluster.codec.wire import (
@@ -51,6 +45,12 @@ from cyme.models.worker_options import ARGUMENTS_CHARS_MAX
 from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.values import replace
+from cyme.watching.releases.rules.rollout import EXCUSED_MAX, TRIAL_MAX
+from cyme.watching.releases.writer import REASON_CHARS_MAX
+from cyme.watching.schedules.rules.changes import (
+    ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX,
+)
+from cyme.watching.schedules.use_cases import MESSAGE_CHARS_MAX
 from tests.hosting.cluster import messages
 from tests.hosting.cluster.messages import many
 from tests.hosting.cluster.samples import (

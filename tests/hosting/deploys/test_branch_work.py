@@ -4,15 +4,15 @@ import gevent
 import pytest
 from gevent.queue import Queue
 
-from cyme.application.known import KnownApplications
+from cyme.controller.application.known import KnownApplications
 from cyme.errors import Conflict
-from cyme.features.releases.rules.fleet import CodeCheck, GateRun
 from cyme.hosting.deploys import checks as release_checks
 from cyme.hosting.deploys.checks import RETRY_S_MAX, ReleaseChecks
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.hosting.deploys.facts import ReleaseFacts
 from cyme.hosting.deploys.gate import ReleaseGate
 from cyme.models.records import ReleaseState, WorkerSpec
+from cyme.watching.releases.rules.fleet import CodeCheck, GateRun
 from tests.doubles import double
 
 

@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from cyme.application.code_digest import code_digest, package_digests
 from cyme.brokers.embedded.directory import new_rendezvous
-from cyme.features.limits.use_cases import AppLimits
+from cyme.controller.application.code_digest import code_digest, package_digests
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.hosting.shipping.lost_data import LostData
 from cyme.models.application import Application
@@ -14,9 +13,10 @@ from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker, DeployedCode, ReleaseKind, Revision, WorkerSpec
 from cyme.models.releases import LOST_DATA
 from cyme.values import replace
+from cyme.watching.limits.use_cases import AppLimits
 from tests.controller.house import BROKER
 from tests.doubles import double
-from tests.features.shop import RABBIT
+from tests.watching.shop import RABBIT
 
 OLD = WorkerSpec(celery_app="old", broker=BROKER)
 NEW = replace(OLD, celery_app="new")

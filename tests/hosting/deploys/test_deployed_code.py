@@ -5,10 +5,10 @@ from pathlib import Path
 import gevent
 import pytest
 
-from cyme.application.locations import targets_of
-from cyme.application.released import wanted_spec
+from cyme.base.text.arguments import Unmasked
+from cyme.controller.application.locations import targets_of
+from cyme.controller.application.released import wanted_spec
 from cyme.errors import WorkerStartFailed
-from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.hosting.deploys import gate
 from cyme.models.application import Application
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
@@ -17,11 +17,11 @@ from cyme.models.records import BrokerOptions, ReleaseState
 from cyme.models.releases import COMPARISON, OPEN, CodeLocation, RolloutOptions
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.models.workers import FinishingTask, WorkerProgress
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.missing_periods import Reason, Span
-from cyme.text.arguments import Unmasked
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.attempts.states import WhyUnknown
+from cyme.watching.diagnosis.rules.findings import Diagnosis
+from cyme.watching.history.missing_periods import Reason, Span
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.waiting import eventually

@@ -7,11 +7,6 @@ import pytest
 
 from cyme.brokers.monitors import Brokers
 from cyme.errors import BrokerUnavailable, Conflict, OwnerUnreachable, Unavailable
-from cyme.features.releases.inquiries import Inquiries
-from cyme.features.releases.rules.blame import Health
-from cyme.features.releases.rules.fleet import BranchReport, CodeCheck
-from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.features.releases.writer import ReleaseWriter
 from cyme.hosting.deploys import loop
 from cyme.hosting.deploys.loop import CUT_OFF, UNKNOWN_AUTHOR, ReleaseDriver
 from cyme.hosting.deploys.references import References
@@ -25,8 +20,13 @@ from cyme.models.records import EPOCH_STAMP, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import EVERYONE
 from cyme.peers.loop import AppLoop
 from cyme.values import replace
+from cyme.watching.releases.inquiries import Inquiries
+from cyme.watching.releases.rules.blame import Health
+from cyme.watching.releases.rules.fleet import BranchReport, CodeCheck
+from cyme.watching.releases.rules.task_comparison import Comparison
+from cyme.watching.releases.writer import ReleaseWriter
 from tests.doubles import double, recorder, stub
-from tests.features.shop import NOW
+from tests.watching.shop import NOW
 
 SHIPPED = Revision(spec=WorkerSpec(bundle="a" * 16))
 

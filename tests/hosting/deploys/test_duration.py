@@ -5,13 +5,13 @@ from math import inf
 import gevent
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Diagnosis
 from cyme.models import releases
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.records import ReleaseState
 from cyme.models.releases import RolloutOptions
 from cyme.models.workers import WorkerProgress
+from cyme.watching.diagnosis.rules.findings import Diagnosis
 from tests.controller.house import House
 
 WORKERS, STEP_S = 200, 0.5

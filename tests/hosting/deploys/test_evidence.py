@@ -5,9 +5,9 @@ from itertools import chain, repeat
 import pytest
 
 from cyme.errors import Unavailable
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.models.records import ReleaseState
 from cyme.models.workers import WorkerProgress
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from tests.hosting.deploys.test_releases import deploy, driven, driver, town  # noqa: F401
 
 FAILS = Unavailable("The leader is away.")

@@ -4,14 +4,14 @@ import pytest
 
 from cyme.brokers.monitors import Brokers
 from cyme.errors import DeadlineExceeded
-from cyme.features.releases.rules.fleet import GateRun
-from cyme.features.releases.rules.hangs import TaskRun
 from cyme.hosting.deploys.facts import LONG_WAIT_S, ReleaseFacts, WorkerHistory, awaits_gate
 from cyme.models.records import ReleaseState
 from cyme.models.workers import EarlierWorker, FinishingTask, WorkerProgress
 from cyme.values import replace
+from cyme.watching.releases.rules.fleet import GateRun
+from cyme.watching.releases.rules.hangs import TaskRun
 from tests.doubles import double
-from tests.features.shop import NOW
+from tests.watching.shop import NOW
 
 
 @pytest.fixture

@@ -4,14 +4,14 @@ import pytest
 
 from cyme.controller.workers import WorkerCommands
 from cyme.errors import NotFound
-from cyme.features.sending.use_cases import Tasks
-from cyme.features.tasks.missing_periods import MissingPeriods
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.hosting.deploys import gate
 from cyme.hosting.deploys.code_check import CodeChecker
 from cyme.models.records import Broker, ReleaseState
 from cyme.models.tasks import TaskOutcome, TaskState
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.sending.use_cases import Tasks
+from cyme.watching.tasks.missing_periods import MissingPeriods
+from cyme.watching.tasks.use_cases import TaskReports
 from cyme.worker_protocol.local_channel import RUN_COMMAND
 from tests.doubles import double
 

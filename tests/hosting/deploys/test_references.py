@@ -4,18 +4,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from cyme.features.limits.use_cases import AppLimits
-from cyme.features.releases.rules.changes import Changes, Route
-from cyme.features.releases.rules.fleet import CodeCheck
-from cyme.features.releases.waiting_messages import WaitingMessages
-from cyme.features.tasks.use_cases import TaskReports
-from cyme.features.workers.use_cases import Workers
 from cyme.hosting.deploys.references import References
 from cyme.models.application import Application
 from cyme.models.records import ReleaseKind, ReleaseState
 from cyme.models.releases import COMPARISON
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.limits.use_cases import AppLimits
+from cyme.watching.releases.rules.changes import Changes, Route
+from cyme.watching.releases.rules.fleet import CodeCheck
+from cyme.watching.releases.waiting_messages import WaitingMessages
+from cyme.watching.tasks.use_cases import TaskReports
+from cyme.watching.workers.use_cases import Workers
 from tests.doubles import double
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from cyme.hosting.deploys.rejected_code import RejectedCode
 from cyme.models.records import ReleaseState
-from cyme.monitoring.performance.worker_releases import rejected
+from cyme.watching.performance.worker_releases import rejected
 from tests.rules.releases.samples import deploy
 
 

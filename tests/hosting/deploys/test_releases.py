@@ -6,19 +6,19 @@ import gevent
 import pytest
 
 from cyme.errors import DeadlineExceeded
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.hosting.deploys import gate as gates
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodeLocation, RolloutOptions
 from cyme.models.workers import WorkerProgress
-from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.worker_counts import Interval
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import TaskCount
-from cyme.monitoring.performance.runs import Series
 from cyme.values import replace
+from cyme.watching.accounts.parents import Origin
+from cyme.watching.accounts.worker_counts import Interval
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.listing.filters import TaskCount
+from cyme.watching.performance.runs import Series
 from tests.controller.town import Town
 from tests.rules.releases.sides import took
 from tests.support.brokers import FakeControl
@@ -31,7 +31,7 @@ def town(monkeypatch):
     # A step waits a moment of real time for the check and for the diagnosis. On a busy machine
     # they would miss it, and the release would need one more step than a test takes.
     monkeypatch.setattr("cyme.hosting.deploys.checks.QUICK_CHECK_S", 1.0)
-    monkeypatch.setattr("cyme.features.releases.inquiries.QUICK_S", 1.0)
+    monkeypatch.setattr("cyme.watching.releases.inquiries.QUICK_S", 1.0)
     town = Town(3)
     town["b1"].admin.apps.put("shop", {"celery_app": "shop", "workdir": "/srv/current"})
     for number, house in enumerate(town, start=1):

@@ -10,7 +10,6 @@ from cyme.errors import (
     OwnerUnreachable,
     PreconditionFailed,
 )
-from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.hosting.deploys.use_cases import LOAD_PART
 from cyme.models.branches import BranchState
 from cyme.models.bundles import CommandRun, Shipment
@@ -18,8 +17,9 @@ from cyme.models.records import ReleaseKind, ReleaseState, Revision, WorkerSpec
 from cyme.models.releases import STRANDING, RolloutOptions
 from cyme.peers.loop import AppLoop
 from cyme.values import replace
+from cyme.watching.releases.rules.fleet import CodeCheck
 from tests.doubles import double, recorder, stub
-from tests.features.shop import RABBIT
+from tests.watching.shop import RABBIT
 
 USUAL = RolloutOptions()
 

@@ -2,23 +2,23 @@
 
 import pytest
 
-from cyme.features.releases.rules import errors, pace
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport
-from cyme.features.releases.rules.hangs import TaskRun
-from cyme.features.releases.rules.task_comparison import Comparison, TrialWork
-from cyme.features.tasks.accounts import AccountReports
-from cyme.features.tasks.missing_periods import MissingPeriods
-from cyme.features.tasks.use_cases import TaskReports
 from cyme.hosting.deploys import trial_tasks
 from cyme.hosting.deploys.facts import ReleaseFacts
 from cyme.hosting.deploys.trial_tasks import COMPARE_S, COUNT_S, TrialTasks
 from cyme.models.records import ReleaseKind, ReleaseState, Revision
 from cyme.models.workers import WorkerProgress
-from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
 from cyme.values import replace
+from cyme.watching.accounts.record import Account
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.releases.rules import errors, pace
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport
+from cyme.watching.releases.rules.hangs import TaskRun
+from cyme.watching.releases.rules.task_comparison import Comparison, TrialWork
+from cyme.watching.tasks.accounts import AccountReports
+from cyme.watching.tasks.missing_periods import MissingPeriods
+from cyme.watching.tasks.use_cases import TaskReports
 from tests.doubles import double
-from tests.features.shop import NOW, RABBIT
+from tests.watching.shop import NOW, RABBIT
 
 
 class Trial:

@@ -1,10 +1,10 @@
 """A branch that is cut off from a broker lends only the workers that need it."""
 
-from cyme.features.reachability.brokers import BrokerContacts
-from cyme.features.reachability.rules import Contact
 from cyme.hosting.placement.draining import Draining
 from cyme.hosting.placement.lending import Lending
 from cyme.models.records import Broker
+from cyme.watching.reachability.brokers import BrokerContacts
+from cyme.watching.reachability.rules import Contact
 from tests.controller.house import BROKER
 from tests.doubles import double
 

@@ -1,1 +1,1 @@
-from tests.features.shop import made_shop  # noqa: F401 - the fixture "shop"
+from tests.watching.shop import made_shop  # noqa: F401 - the fixture "shop"

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from cyme.base.formats.archives import DIGEST_DIGITS
 from cyme.errors import Conflict, InvalidRequest
-from cyme.formats.archives import DIGEST_DIGITS
 from cyme.hosting.shipping import blobs as module
 from tests.support import FakeClock
 

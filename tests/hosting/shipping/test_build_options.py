@@ -6,7 +6,7 @@ import sys
 import pytest
 from uv import find_uv_bin
 
-from cyme.application.known import KnownApplications
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.loop import Builder
 from cyme.hosting.shipping.programs import BuildFailed

@@ -7,8 +7,8 @@ import pytest
 from gevent.event import Event
 from msgspec import structs
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.errors import WorkerStartFailed
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.shipping import loop
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.loop import RETRY_S_MIN, Builder
@@ -20,8 +20,8 @@ from cyme.models.bundles import Build, StepState
 from cyme.models.records import ReleaseState, Revision, WorkerSpec
 from cyme.values import replace
 from tests.doubles import double, recorder, stub
-from tests.features.shop import NOW
 from tests.hosting.shipping import test_loop
+from tests.watching.shop import NOW
 
 disk = test_loop.disk
 

@@ -9,9 +9,9 @@ import pytest
 from gevent.event import Event
 from msgspec import structs
 
+from cyme.base.formats.archives import ARCHIVE_BYTES_MAX
 from cyme.client.packing import packed
 from cyme.errors import InvalidRequest, Overloaded, StorageFull, TooLarge
-from cyme.formats.archives import ARCHIVE_BYTES_MAX
 from cyme.hosting.shipping import use_cases
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cyme.application.builds import Builds
-from cyme.application.known import KnownApplications
+from cyme.controller.application.builds import Builds
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories

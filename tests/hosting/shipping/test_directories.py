@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from cyme.application.known import KnownApplications
+from cyme.controller.application.known import KnownApplications
 from cyme.controller.use_cases import Context
 from cyme.hosting.shipping.blobs import Blobs
 from cyme.hosting.shipping.directories import BundleDirectories

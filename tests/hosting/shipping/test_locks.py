@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
+from cyme.base.formats import archives
 from cyme.client.packing import packed
-from cyme.formats import archives
 from cyme.hosting.shipping.dependencies import offers
 from cyme.hosting.shipping.dependencies.reading import absent_paths, staleness
 from cyme.hosting.shipping.dependencies.values import Selection

@@ -6,10 +6,9 @@ from hashlib import sha256
 import gevent
 import pytest
 
+from cyme.base.formats.archives import DIGEST_DIGITS
+from cyme.base.formats.backup_format import FILES, Member, read_backup
 from cyme.errors import Forbidden, InvalidRequest, NotFound
-from cyme.features.audit.use_cases import Audit
-from cyme.formats.archives import DIGEST_DIGITS
-from cyme.formats.backup_format import FILES, Member, read_backup
 from cyme.hosting.backups.volumes import VolumeReader
 from cyme.hosting.shipping import loop
 from cyme.hosting.shipping.blobs import Blobs
@@ -21,6 +20,7 @@ from cyme.models.branches import BranchInfo
 from cyme.models.bundles import StepState
 from cyme.models.requests.bundles import Choices
 from cyme.values import replace
+from cyme.watching.audit.use_cases import Audit
 from tests.controller.house import House
 from tests.doubles import double
 

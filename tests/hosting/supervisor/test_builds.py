@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cyme.application import builds
+from cyme.controller.application import builds
 from cyme.errors import WorkerStartFailed
 from cyme.hosting.supervisor.rules import decide
 from cyme.models.application import Application

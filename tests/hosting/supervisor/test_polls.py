@@ -4,9 +4,9 @@ import pytest
 
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.monitors import Brokers
-from cyme.events.log import Journal
 from cyme.hosting.supervisor.rules.running import WORKS
 from cyme.models.status import InstanceState
+from cyme.store.journal.log import Journal
 from tests.hosting.supervisor.world import BRANCH, BROKER, INTERVAL_S, POLICY
 from tests.support import FakeClock, FakeControls, FakeWorkers
 from tests.waiting import eventually

@@ -4,11 +4,11 @@ import pytest
 
 from cyme.brokers.interfaces import QueueStatus
 from cyme.brokers.keys import broker_key
+from cyme.controller.leaders.queue_plan import BrokerQueues
 from cyme.errors import BrokerUnavailable, DeadlineExceeded
 from cyme.hosting.supervisor.stalls import StallMonitor
-from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.queue_poller import BrokerQueuePoller
-from cyme.monitoring.queues import QueuePollers
+from cyme.watching.queues.monitor import QueuePollers
+from cyme.watching.queues.queue_poller import BrokerQueuePoller
 from tests.hosting.supervisor.world import BROKER, running
 from tests.support.brokers import FakeControl
 

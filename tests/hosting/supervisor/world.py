@@ -4,10 +4,9 @@ import sys
 
 import gevent
 
-from cyme.application.builds import Builds
-from cyme.application.specs import WorkerDefaults
 from cyme.brokers.monitors import Brokers
-from cyme.events.log import Journal
+from cyme.controller.application.builds import Builds
+from cyme.controller.application.specs import WorkerDefaults
 from cyme.hosting.supervisor.managed_instances import ManagedInstances
 from cyme.hosting.supervisor.memory_monitor import MemoryMonitor
 from cyme.hosting.supervisor.rules.state import RestartPolicy, Timeouts
@@ -28,6 +27,7 @@ from cyme.models.records import (
 )
 from cyme.models.status import InstanceState
 from cyme.peers.peers import Peers
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
 from cyme.values import replace
 from tests.controller.house import idle_parts, service_of

@@ -4,12 +4,12 @@ from itertools import count
 
 from cyme.models.task_events import TaskEvent, Usage
 from cyme.models.task_events import TaskEventKind as Kind
-from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.record import Accounts
-from cyme.monitoring.accounts.work import total_work
-from cyme.monitoring.accounts.work_counter import WorkCounter
-from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.recent_tasks import RecentTasks
+from cyme.watching.accounts.parents import Origin
+from cyme.watching.accounts.record import Accounts
+from cyme.watching.accounts.work import total_work
+from cyme.watching.accounts.work_counter import WorkCounter
+from cyme.watching.ledger.recent_tasks import RecentTasks
+from cyme.watching.performance.runs import Series
 
 
 class Shop:

@@ -2,10 +2,10 @@
 
 from itertools import count
 
-from cyme.monitoring.accounts.comparison import compare
-from cyme.monitoring.accounts.record import Accounts, Ending
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.performance.runs import Series
+from cyme.watching.accounts.comparison import compare
+from cyme.watching.accounts.record import Accounts, Ending
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.performance.runs import Series
 
 #: A letter of a pattern is a run that fails so. A small letter is retried, and a dot succeeds.
 EXCEPTIONS = {

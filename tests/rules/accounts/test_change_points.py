@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from cyme.monitoring.accounts import change_points
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.baselines import DAY_S
+from cyme.watching.accounts import change_points
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.ledger.baselines import DAY_S
 from tests.rules.accounts.story import Story, healthy
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.releases.rules.errors import excused_times, judged
-from cyme.features.releases.rules.task_comparison import Comparison, Tally
-from cyme.monitoring.accounts.kinds import LOST
-from cyme.monitoring.accounts.samples import Sides
+from cyme.watching.accounts.kinds import LOST
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.releases.rules.errors import excused_times, judged
+from cyme.watching.releases.rules.task_comparison import Comparison, Tally
 from tests.rules.accounts.story import Story, healthy
 
 

@@ -2,21 +2,21 @@
 
 import pytest
 
-from cyme.monitoring.accounts import precedents
-from cyme.monitoring.accounts.arrivals import Arrivals, last_arrival_at
-from cyme.monitoring.accounts.change_points import fails_more, only_fails
-from cyme.monitoring.accounts.evidence import Bin, Count, bayes_factor, outlasts_burst, within
-from cyme.monitoring.accounts.outages import without_outages
-from cyme.monitoring.accounts.parents import Origin, Parents
-from cyme.monitoring.accounts.periods import Errors, Period
-from cyme.monitoring.accounts.record import Account, Accounts, Kind
-from cyme.monitoring.accounts.share_changes import higher_share
-from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Work
-from cyme.monitoring.accounts.work_changes import more_held
-from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.failure_groups import grouped, release_behind
-from cyme.monitoring.performance.runs import Series
+from cyme.watching.accounts import precedents
+from cyme.watching.accounts.arrivals import Arrivals, last_arrival_at
+from cyme.watching.accounts.change_points import fails_more, only_fails
+from cyme.watching.accounts.evidence import Bin, Count, bayes_factor, outlasts_burst, within
+from cyme.watching.accounts.outages import without_outages
+from cyme.watching.accounts.parents import Origin, Parents
+from cyme.watching.accounts.periods import Errors, Period
+from cyme.watching.accounts.record import Account, Accounts, Kind
+from cyme.watching.accounts.share_changes import higher_share
+from cyme.watching.accounts.work import SENT_NAMES_MAX, Work
+from cyme.watching.accounts.work_changes import more_held
+from cyme.watching.accounts.worker_counts import Interval, WorkerCounts
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.performance.runs import Series
+from cyme.watching.tasks.failure_groups import grouped, release_behind
 from tests.rules.accounts.story import Story, healthy
 
 

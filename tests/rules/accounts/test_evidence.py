@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from cyme.monitoring.accounts.evidence import STRONG, Bin, Count, bayes_factor, effective
+from cyme.watching.accounts.evidence import STRONG, Bin, Count, bayes_factor, effective
 
 
 def ever_strong(random, usual_rate, rate, runs):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.features.releases.rules.errors import judged
-from cyme.monitoring.accounts.change_points import fails_more
-from cyme.monitoring.accounts.samples import Sides
+from cyme.watching.accounts.change_points import fails_more
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.releases.rules.errors import judged
 from tests.rules.accounts.story import Story, healthy
 
 ELSEWHERE = "bank.py:3 in call"

@@ -6,16 +6,16 @@ import pytest
 
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEvent, TaskEventKind, call_in
-from cyme.monitoring.accounts import record
-from cyme.monitoring.accounts.endings import ending_of_event
-from cyme.monitoring.accounts.kinds import Nature, nature_of
-from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.periods import PARTS_MAX, PERIODS_MAX, joined
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.failure_groups import grouped, release_behind
-from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.performance.worker_releases import rejected, release_at, release_of
-from cyme.monitoring.seen_task import SeenTask
+from cyme.watching.accounts import record
+from cyme.watching.accounts.endings import ending_of_event
+from cyme.watching.accounts.kinds import Nature, nature_of
+from cyme.watching.accounts.parents import Origin
+from cyme.watching.accounts.periods import PARTS_MAX, PERIODS_MAX, joined
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.performance.runs import Series
+from cyme.watching.performance.worker_releases import rejected, release_at, release_of
+from cyme.watching.tasks.failure_groups import grouped, release_behind
 from tests.rules.accounts.story import Story, healthy
 from tests.rules.releases.samples import deploy
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from cyme.monitoring.accounts import room
-from cyme.monitoring.accounts.periods import FINE_PERIODS_MIN, size_of
-from cyme.monitoring.accounts.record import Accounts, Ending
-from cyme.monitoring.accounts.worker_counts import Interval
-from cyme.monitoring.performance.runs import Series
+from cyme.watching.accounts import room
+from cyme.watching.accounts.periods import FINE_PERIODS_MIN, size_of
+from cyme.watching.accounts.record import Accounts, Ending
+from cyme.watching.accounts.worker_counts import Interval
+from cyme.watching.performance.runs import Series
 
 NAMES = [f"job{number}" for number in range(10)]
 

@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
-from cyme.monitoring.accounts import change_points, periods
-from cyme.monitoring.accounts.comparison import Severity, may_have_fault
-from cyme.monitoring.accounts.evidence import ERRORS_MIN, Count, total
-from cyme.monitoring.accounts.samples import Sides
+from cyme.watching.accounts import change_points, periods
+from cyme.watching.accounts.comparison import Severity, may_have_fault
+from cyme.watching.accounts.evidence import ERRORS_MIN, Count, total
+from cyme.watching.accounts.samples import Sides
 from tests.rules.accounts.story import Story, healthy
 
 

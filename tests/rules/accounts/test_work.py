@@ -6,14 +6,14 @@ import msgspec
 import pytest
 
 from cyme.models.task_events import EXPIRED, SUCCEEDED, TaskEvent
-from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.periods import PERIODS_MAX, Period
-from cyme.monitoring.accounts.record import Accounts
-from cyme.monitoring.accounts.work import SENT_NAMES_MAX, Sends, Work
-from cyme.monitoring.accounts.work_counter import WorkCounter
-from cyme.monitoring.performance.run_times import RunTimes
-from cyme.monitoring.performance.runs import Series
-from cyme.monitoring.seen_task import SeenTask
+from cyme.watching.accounts.parents import Origin
+from cyme.watching.accounts.periods import PERIODS_MAX, Period
+from cyme.watching.accounts.record import Accounts
+from cyme.watching.accounts.work import SENT_NAMES_MAX, Sends, Work
+from cyme.watching.accounts.work_counter import WorkCounter
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.performance.run_times import RunTimes
+from cyme.watching.performance.runs import Series
 from tests.rules.accounts.shop import Shop
 from tests.rules.accounts.story import healthy
 

@@ -1,8 +1,8 @@
 """The counts of each worker are exact in total, and have a bound."""
 
-from cyme.monitoring.accounts import record
-from cyme.monitoring.accounts.record import Account, Accounts
-from cyme.monitoring.accounts.worker_counts import INTERVALS_MAX, Interval
+from cyme.watching.accounts import record
+from cyme.watching.accounts.record import Account, Accounts
+from cyme.watching.accounts.worker_counts import INTERVALS_MAX, Interval
 from tests.rules.accounts.story import Story
 from tests.rules.releases.sides import NOW, every
 

@@ -4,7 +4,11 @@ import shlex
 
 import pytest
 
-from cyme.application.worker_commands import is_worker_command, program_name, read_worker_command
+from cyme.controller.application.worker_commands import (
+    is_worker_command,
+    program_name,
+    read_worker_command,
+)
 
 FILES = {
     "work.py": "app.worker_main(argv)",

@@ -1,8 +1,8 @@
 import pytest
 
-from cyme.features.alerts.rules import targets as alert_targets
-from cyme.features.alerts.rules.targets import AlertTarget, merged
-from cyme.text.urls import check_target
+from cyme.base.text.urls import check_target
+from cyme.watching.alerts.rules import targets as alert_targets
+from cyme.watching.alerts.rules.targets import AlertTarget, merged
 
 
 def target(name, at, url="http://localhost/hook"):

@@ -1,10 +1,10 @@
 import pytest
 
-from cyme.features.alerts.rules import firing as rules
-from cyme.features.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
-from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.alerts import Alert, AlertKey, AlertKind
 from cyme.values import asdict, replace
+from cyme.watching.alerts.rules import firing as rules
+from cyme.watching.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
 from tests.rules.diagnosis.from_alerts import findings_behind
 
 WALL = 1_700_000_000.0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.features.alerts.rules.disk import shortage
+from cyme.watching.alerts.rules.disk import shortage
 
 GB = 1024**3
 ROOMY = {"free_bytes": 5 * GB, "all_bytes": 10 * GB, "free_files": 50_000, "all_files": 100_000}

@@ -2,13 +2,13 @@
 
 import pytest
 
-from cyme.features.alerts.rules import incidents, stored
-from cyme.features.alerts.rules.firing import AlertBook, Unseen
-from cyme.features.alerts.rules.incidents import Incidents, stable_key
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.alerts import Alert, AlertKind
 from cyme.values import replace
+from cyme.watching.alerts.rules import incidents, stored
+from cyme.watching.alerts.rules.firing import AlertBook, Unseen
+from cyme.watching.alerts.rules.incidents import Incidents, stable_key
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.observations import observed
 
 ALERT = Alert(
     id="1", kind=AlertKind.QUEUE_DEEP, subject="q", app=None, reason="so", since=1.0, stable_key="k"

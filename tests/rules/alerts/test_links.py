@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.features.alerts.rules.links import link_to
-from cyme.features.diagnosis.rules.findings import Cause, Finding
 from cyme.models.alerts import Alert, AlertKind
+from cyme.watching.alerts.rules.links import link_to
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
 
 PAGE = "https://ops.example/cyme/admin/"
 FINDING = Finding(cause=Cause.TASKS_FAILING, reason="", queue="mails", name="shop.mail")

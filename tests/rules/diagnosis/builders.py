@@ -1,8 +1,13 @@
 """Builds the facts of a diagnosis: the queue ``orders`` of the app ``shop``, and its workers."""
 
-from cyme.features.diagnosis.rules.backlog import Backlog
-from cyme.features.diagnosis.rules.drops import Drops
-from cyme.features.diagnosis.rules.inputs import (
+from cyme.models.broker import RABBITMQ
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.limits import LimitUsage
+from cyme.models.running_workers import RunningWorker
+from cyme.values import replace
+from cyme.watching.diagnosis.rules.backlog import Backlog
+from cyme.watching.diagnosis.rules.drops import Drops
+from cyme.watching.diagnosis.rules.inputs import (
     Facts,
     QueueFacts,
     QueueProgress,
@@ -10,12 +15,7 @@ from cyme.features.diagnosis.rules.inputs import (
     UnrunTask,
     WorkerFacts,
 )
-from cyme.features.diagnosis.rules.limits import LimitFacts, Rise
-from cyme.models.broker import RABBITMQ
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
-from cyme.models.limits import LimitUsage
-from cyme.models.running_workers import RunningWorker
-from cyme.values import replace
+from cyme.watching.diagnosis.rules.limits import LimitFacts, Rise
 from cyme.worker_protocol.additions import ADDITIONS
 
 NOW = 1_000_000.0

@@ -1,8 +1,8 @@
 """Makes the findings that would have raised some alerts."""
 
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE
-from cyme.features.diagnosis.rules.observations import observed
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
+from cyme.watching.diagnosis.rules.observations import observed
 
 
 def findings_behind(alerts):

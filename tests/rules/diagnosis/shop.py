@@ -6,22 +6,22 @@ from dataclasses import dataclass, field
 from itertools import count
 from math import inf
 
-from cyme.features.diagnosis.rules import accounts, piles, seen, timed
-from cyme.features.diagnosis.rules.backlog import Backlog
-from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.inputs import Facts, NameFacts, QueueFacts, WorkerFacts
-from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.models.broker import REDIS
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
-from cyme.monitoring.accounts.record import Accounts
-from cyme.monitoring.missing_periods import Drops, Reason, Span
-from cyme.monitoring.queue_history import QueueHistory
-from cyme.monitoring.seen_workers import per_minute, workers_seen
-from cyme.monitoring.task_stats import TaskLedger
 from cyme.values import replace
+from cyme.watching.accounts.endings import ENDINGS, ending_of_event
+from cyme.watching.accounts.record import Accounts
+from cyme.watching.diagnosis.rules import accounts, piles, seen, timed
+from cyme.watching.diagnosis.rules.backlog import Backlog
+from cyme.watching.diagnosis.rules.case import Case
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.inputs import Facts, NameFacts, QueueFacts, WorkerFacts
+from cyme.watching.diagnosis.rules.open_findings import OpenFindings
+from cyme.watching.history.missing_periods import Drops, Reason, Span
+from cyme.watching.ledger.seen_workers import per_minute, workers_seen
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.queues.queue_history import QueueHistory
 from tests.rules.diagnosis.builders import supervised
 
 BEGIN = 1_000_000.0

@@ -1,9 +1,9 @@
 """Old queues that nobody sends to."""
 
-from cyme.features.diagnosis.rules.abandoned import StrayPasts
-from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.models.inspection import StrayQueue
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.abandoned import StrayPasts
+from cyme.watching.diagnosis.rules.diagnose import diagnose
 from tests.rules.diagnosis.builders import facts, worker
 
 OLD = StrayQueue(name="mails_old", depth=400, task="mail", idle_s=7200.0)

@@ -2,13 +2,13 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Finding
-from cyme.features.diagnosis.rules.inputs import FreshFailures, QueueProgress
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
-from cyme.features.diagnosis.rules.watched_advice import for_watched
 from cyme.models.task_events import EXPIRED
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause, Finding
+from cyme.watching.diagnosis.rules.inputs import FreshFailures, QueueProgress
+from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
+from cyme.watching.diagnosis.rules.watched_advice import for_watched
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import active, facts, unrun, watched, worker
 from tests.rules.diagnosis.test_deviations import Broker

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_of
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
 from cyme.models.status import InstanceState
+from cyme.watching.diagnosis.rules.catalogue import alert_of
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
 from tests.rules.diagnosis.builders import down, facts, watched, worker
 
 

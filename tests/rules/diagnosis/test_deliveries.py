@@ -4,9 +4,9 @@ from uuid import uuid4
 
 import pytest
 
-from cyme.features.diagnosis.rules.doubled_runs import succeeded_again
-from cyme.features.diagnosis.rules.seen import troubled
 from cyme.models.task_events import WorkerEvent
+from cyme.watching.diagnosis.rules.doubled_runs import succeeded_again
+from cyme.watching.diagnosis.rules.seen import troubled
 from tests.rules.diagnosis.builders import worker
 from tests.rules.diagnosis.test_deviations import Broker
 

@@ -6,11 +6,18 @@ from math import pi, sin
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts, RunsOnWorker, WorkerFacts
-from cyme.features.diagnosis.rules.seen import (
+from cyme.models.figures.vitals import QueueVitals
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.stacks import StackFrame, Thread
+from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
+from cyme.values import replace
+from cyme.watching.accounts.endings import ENDINGS, ending_of_event
+from cyme.watching.accounts.record import Accounts
+from cyme.watching.diagnosis.rules import accounts
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts, RunsOnWorker, WorkerFacts
+from cyme.watching.diagnosis.rules.seen import (
     awaits_network,
     awaits_result,
     longest_runtimes,
@@ -19,18 +26,11 @@ from cyme.features.diagnosis.rules.seen import (
     troubled,
     unrun,
 )
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
-from cyme.models.stacks import StackFrame, Thread
-from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
-from cyme.monitoring import outcomes
-from cyme.monitoring.accounts.endings import ENDINGS, ending_of_event
-from cyme.monitoring.accounts.record import Accounts
-from cyme.monitoring.baselines import DAY_S
-from cyme.monitoring.performance.run_times import RunTimes
-from cyme.monitoring.reserved import reserved_by_queue
-from cyme.monitoring.task_stats import TaskLedger
-from cyme.monitoring.vitals import QueueVitals
-from cyme.values import replace
+from cyme.watching.ledger import outcomes
+from cyme.watching.ledger.baselines import DAY_S
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.performance.run_times import RunTimes
+from cyme.watching.queues.reserved import reserved_by_queue
 from tests.rules.diagnosis.builders import NOW, active, facts, reserved, supervised, worker
 
 GROWS = {"depth": 500, "queue": {"is_growing": True, "per_minute": 20.0, "oldest_s": 50.0}}

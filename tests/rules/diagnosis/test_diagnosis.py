@@ -3,18 +3,18 @@
 import pytest
 
 from cyme.errors import FailureKind
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis, together
-from cyme.features.diagnosis.rules.inputs import (
-    QueueFacts,
-    QueueProgress,
-    SlotUse,
-)
 from cyme.models.broker import REDIS, SQS
 from cyme.models.inspection import Holding, RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Basis, Cause, Diagnosis, together
+from cyme.watching.diagnosis.rules.inputs import (
+    QueueFacts,
+    QueueProgress,
+    SlotUse,
+)
 from tests.rules.diagnosis.builders import (
     HOUR_S,
     active,

@@ -4,26 +4,26 @@ from uuid import UUID
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_of
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.doubled_runs import beats_behind
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import (
-    BackendFault,
-    DoubledSchedule,
-    DoubledTask,
-    NameFacts,
-    TroubledTask,
-)
 from cyme.models.broker import REDIS
 from cyme.models.inspection import RedisInfo, StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
-from cyme.monitoring.outcomes import NameOutcomes
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules.catalogue import alert_of
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.doubled_runs import beats_behind
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import (
+    BackendFault,
+    DoubledSchedule,
+    DoubledTask,
+    NameFacts,
+    TroubledTask,
+)
+from cyme.watching.ledger.outcomes import NameOutcomes
 from cyme.worker_protocol.additions import DISABLED
 from tests.rules.diagnosis.builders import (
     NOW,

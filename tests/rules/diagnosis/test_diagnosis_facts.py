@@ -2,17 +2,17 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.consuming import slips
-from cyme.features.diagnosis.rules.seen import losses_in, stranded, timeouts_in, troubled
-from cyme.features.diagnosis.rules.task_states import over, unlocated
+from cyme.base.text.words import counted, did_you_mean, duration, listed
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.seen_workers import per_minute, workers_seen
-from cyme.monitoring.worker_tasks import TaskNow, worker_tasks
-from cyme.text.words import counted, did_you_mean, duration, listed
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.diagnosis.rules.consuming import slips
+from cyme.watching.diagnosis.rules.seen import losses_in, stranded, timeouts_in, troubled
+from cyme.watching.diagnosis.rules.task_states import over, unlocated
+from cyme.watching.ledger.recent_tasks import RecentTasks
+from cyme.watching.ledger.seen_workers import per_minute, workers_seen
+from cyme.watching.running_tasks.worker_tasks import TaskNow, worker_tasks
 
 NOW = 1000.0
 NODE = "w1@b1"

@@ -3,16 +3,16 @@
 import pytest
 
 from cyme.errors import FailureKind
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import BackendFault, TroubledTask
-from cyme.features.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
 from cyme.models.broker import REDIS
 from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import BackendFault, TroubledTask
+from cyme.watching.diagnosis.rules.seen import late_starts_in, lost, refused_in, unreceived
+from cyme.watching.ledger.recent_tasks import RecentTasks
 from tests.rules.diagnosis.builders import (
     NOW,
     active,

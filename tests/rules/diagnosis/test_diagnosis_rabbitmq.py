@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.errors import FailureKind
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
 from tests.rules.diagnosis.builders import HOUR_S, active, facts, worker
 
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.open_findings import OpenFindings
-from cyme.monitoring.missing_periods import Reason, Span
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.diagnosis.rules.open_findings import OpenFindings
+from cyme.watching.history.missing_periods import Reason, Span
 from tests.rules.diagnosis.builders import NOW, facts, worker
 from tests.rules.diagnosis.shop import Shop
 from tests.rules.diagnosis.test_open_workflows import STUCK, part, reason, unlock

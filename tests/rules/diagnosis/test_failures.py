@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.features.alerts.rules.firing import AlertBook, Unseen
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.monitoring.accounts.samples import Sides
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.alerts.rules.firing import AlertBook, Unseen
+from cyme.watching.diagnosis.rules.findings import Cause
 from tests.rules.diagnosis.test_deviations import Broker
 
 

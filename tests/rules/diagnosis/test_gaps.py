@@ -2,20 +2,20 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import seen
-from cyme.features.diagnosis.rules.case import STANDSTILL_S
-from cyme.features.diagnosis.rules.consuming import SETTLED_S
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Finding
-from cyme.features.diagnosis.rules.inputs import QueueFacts
-from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.broker import RABBITMQ, REDIS
 from cyme.models.inspection import DeliveredTask
 from cyme.models.running_workers import RunningWorker
-from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.missing_periods import Span
-from cyme.monitoring.outcomes import RETURN_S
 from cyme.values import replace
+from cyme.watching.attempts.states import WhyUnknown
+from cyme.watching.diagnosis.rules import seen
+from cyme.watching.diagnosis.rules.case import STANDSTILL_S
+from cyme.watching.diagnosis.rules.consuming import SETTLED_S
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause, Finding
+from cyme.watching.diagnosis.rules.inputs import QueueFacts
+from cyme.watching.diagnosis.rules.silence import rests_on_gap
+from cyme.watching.history.missing_periods import Span
+from cyme.watching.ledger.outcomes import RETURN_S
 from tests.rules.diagnosis.builders import NOW, facts, reserved, troubled, worker
 from tests.rules.diagnosis.test_deviations import Broker
 from tests.rules.diagnosis.test_harm import ended

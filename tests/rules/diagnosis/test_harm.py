@@ -4,16 +4,16 @@ from itertools import permutations
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_of
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause
-from cyme.features.diagnosis.rules.inputs import LeftTask
 from cyme.models.alerts import AlertKind
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.outcomes import CASUALTIES_MAX, RETURN_S
-from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.task_stats import TaskLedger
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.attempts.states import WhyUnknown
+from cyme.watching.diagnosis.rules.catalogue import alert_of
+from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.watching.diagnosis.rules.inputs import LeftTask
+from cyme.watching.ledger.outcomes import CASUALTIES_MAX, RETURN_S
+from cyme.watching.ledger.task_stats import TaskLedger
 from tests.rules.diagnosis.builders import worker
 from tests.rules.diagnosis.test_deviations import GROWS, Broker
 

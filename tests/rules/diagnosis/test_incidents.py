@@ -2,18 +2,18 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import DueStep
-from cyme.features.diagnosis.rules.limits import with_limits
 from cyme.models.inspection import RedisInfo
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.missing_periods import Outage, Reason, Span
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import accounts
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import DueStep
+from cyme.watching.diagnosis.rules.limits import with_limits
+from cyme.watching.history.missing_periods import Outage, Reason, Span
 from tests.rules.diagnosis.builders import (
     NOW,
     active,

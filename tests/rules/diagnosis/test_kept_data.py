@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.drops import Drops
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts
 from cyme.models.broker import REDIS, BrokerPolicy, PolicyLoss
 from cyme.models.inspection import RedisInfo
-from cyme.monitoring.outcomes import NameOutcomes
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.drops import Drops
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts
+from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import NOW, facts, worker
 
 

@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts, Rollout
 from cyme.models.task_events import EXPIRED, TaskEventKind
-from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.accounts.work import Sends, Work
-from cyme.monitoring.outcomes import REVOKED_MAX, NameOutcomes
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.accounts.record import Account
+from cyme.watching.accounts.work import Sends, Work
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts, Rollout
+from cyme.watching.ledger.outcomes import REVOKED_MAX, NameOutcomes
 from tests.rules.diagnosis.builders import HOUR_S, NOW, facts, scheduled, unrun, worker
 from tests.rules.diagnosis.test_deviations import Broker
 

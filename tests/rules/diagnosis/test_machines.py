@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
-from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
-from cyme.features.diagnosis.rules.observations import observed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.broker import REDIS
 from cyme.models.status import InstanceState
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis
+from cyme.watching.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.watching.diagnosis.rules.observations import observed
 from tests.rules.diagnosis import builders
 from tests.rules.diagnosis.builders import supervised, worker
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import by_alert
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts, RecentMemory, RunsOnWorker
 from cyme.models.alerts import AlertKey, AlertKind
-from cyme.monitoring.outcomes import NameOutcomes
+from cyme.watching.diagnosis.rules.catalogue import by_alert
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts, RecentMemory, RunsOnWorker
+from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import active, facts, worker
 from tests.rules.diagnosis.test_verdict import alert, causes, verdict
 

@@ -2,16 +2,16 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_of
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import LATELY_S, Cause, Finding
-from cyme.features.diagnosis.rules.silence import rests_on_gap
 from cyme.models.alerts import AlertKey, AlertKind
 from cyme.models.inspection import OutboxReport
-from cyme.monitoring.missing_periods import Outage, Reason, Span
-from cyme.monitoring.reconciliation.losses import OPEN_S
-from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.catalogue import alert_of
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause, Finding
+from cyme.watching.diagnosis.rules.silence import rests_on_gap
+from cyme.watching.history.missing_periods import Outage, Reason, Span
+from cyme.watching.ledger.reconciliation.losses import OPEN_S
+from cyme.watching.ledger.reconciliation.worker import Shortfall
 from tests.rules.diagnosis.builders import NOW, facts, worker
 
 GAP = Shortfall(since=NOW - 20, lost=30)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import TASKS_MAX, Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.task_states import with_task_state, without_other_tasks
+from cyme.watching.diagnosis.rules.findings import TASKS_MAX, Cause, Diagnosis, Finding
+from cyme.watching.diagnosis.rules.task_states import with_task_state, without_other_tasks
 
 MANY = tuple(map(str, range(TASKS_MAX)))
 

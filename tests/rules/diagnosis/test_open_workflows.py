@@ -4,15 +4,15 @@ import json
 
 import pytest
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.inputs import NameFacts, PutOff
-from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
-from cyme.features.diagnosis.rules.workflows import due_steps
 from cyme.models.task_events import Follower, TaskEvent, TaskEventKind
-from cyme.monitoring.outcomes import NameOutcomes
-from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.workflows import WorkflowTask
 from cyme.values import replace
+from cyme.watching.attempts.workflows import WorkflowTask
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.inputs import NameFacts, PutOff
+from cyme.watching.diagnosis.rules.open_workflows import OpenWorkflows
+from cyme.watching.diagnosis.rules.workflows import due_steps
+from cyme.watching.ledger.outcomes import NameOutcomes
+from cyme.watching.ledger.recent_tasks import RecentTasks
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 from tests.rules.diagnosis.builders import NOW, facts, unrun, worker
 

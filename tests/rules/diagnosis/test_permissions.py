@@ -1,13 +1,13 @@
 """A worker's own user lacks a permission at the broker."""
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import TroubledTask
-from cyme.features.diagnosis.rules.limits import LimitFacts
 from cyme.models.limit_warnings import limit_warnings
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.running_workers import RunningWorker
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import TroubledTask
+from cyme.watching.diagnosis.rules.limits import LimitFacts
 from tests.rules.diagnosis.builders import facts, worker
 
 DENIED = "ACCESS_REFUSED - configure access to queue 'cyme.x' refused for user 'nar'"

@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import piles
-from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.inputs import Pile, QueueProgress
 from cyme.models.inspection import Holding
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.recent_tasks import ENDED_MAX
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import piles
+from cyme.watching.diagnosis.rules.case import Case
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.inputs import Pile, QueueProgress
+from cyme.watching.ledger.recent_tasks import ENDED_MAX
 from tests.rules.diagnosis.builders import NOW, active, facts, worker
 from tests.rules.diagnosis.shop import Shop
 from tests.rules.diagnosis.test_progress import batch, ordinary

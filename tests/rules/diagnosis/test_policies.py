@@ -1,11 +1,11 @@
 """Messages that a policy of RabbitMQ drops."""
 
-from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.diagnose import diagnose
 from cyme.models.broker import REDIS
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import accounts
+from cyme.watching.diagnosis.rules.diagnose import diagnose
 from tests.rules.diagnosis.builders import NOW, facts, worker
 
 

@@ -4,23 +4,23 @@ import random
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts, brokers
-from cyme.features.diagnosis.rules import diagnose as rules
-from cyme.features.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.effects import GENERAL
-from cyme.features.diagnosis.rules.failures import failing_tasks
-from cyme.features.diagnosis.rules.findings import Basis, Cause, Diagnosis
-from cyme.features.diagnosis.rules.inputs import FreshFailures, NameFacts, QueueFacts, QueueProgress
-from cyme.features.diagnosis.rules.limits import Rise
-from cyme.features.diagnosis.rules.open_findings import OpenFindings
 from cyme.models.alerts import AlertKind
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import accounts, brokers
+from cyme.watching.diagnosis.rules import diagnose as rules
+from cyme.watching.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
+from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.effects import GENERAL
+from cyme.watching.diagnosis.rules.failures import failing_tasks
+from cyme.watching.diagnosis.rules.findings import Basis, Cause, Diagnosis
+from cyme.watching.diagnosis.rules.inputs import FreshFailures, NameFacts, QueueFacts, QueueProgress
+from cyme.watching.diagnosis.rules.limits import Rise
+from cyme.watching.diagnosis.rules.open_findings import OpenFindings
 from tests.rules.diagnosis import test_diagnosis, test_diagnosis_causes, test_diagnosis_losses
 from tests.rules.diagnosis.builders import (
     HOUR_S,

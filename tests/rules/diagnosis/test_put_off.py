@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.inputs import NameFacts
 from cyme.values import replace
+from cyme.watching.diagnosis.rules import accounts
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.inputs import NameFacts
 from tests.rules.diagnosis.builders import facts, scheduled, worker
 from tests.rules.diagnosis.test_deviations import Broker
 

@@ -3,12 +3,12 @@
 import sys
 from itertools import pairwise
 
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.effects import without_effects
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.inputs import NameFacts, QueueFacts
-from cyme.monitoring.outcomes import NameOutcomes
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.effects import without_effects
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.diagnosis.rules.inputs import NameFacts, QueueFacts
+from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import NOW, facts, worker
 
 

@@ -1,12 +1,12 @@
 """Several periodic tasks that stop together are a finding. One that stops may be meant."""
 
-from cyme.features.diagnosis.rules import timed
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts
 from cyme.models.task_events import RECEIVED
-from cyme.monitoring.outcomes import NameOutcomes
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import timed
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts
+from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import NOW, facts, worker
 from tests.rules.diagnosis.shop import Shop
 from tests.rules.review.builders import Past

@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts
-from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
-from cyme.features.diagnosis.rules.unreported import messages_vanish
 from cyme.models.broker import REDIS
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.roster import Roster
 from cyme.values import replace
+from cyme.watching.diagnosis.rules import accounts
+from cyme.watching.diagnosis.rules.case import Case
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
+from cyme.watching.diagnosis.rules.unreported import messages_vanish
+from cyme.watching.workers.roster import Roster
 from tests.rules.diagnosis.builders import facts
 from tests.rules.diagnosis.test_watched import Watch, cannot_tell, is_well
 

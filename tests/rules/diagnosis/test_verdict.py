@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.catalogue import alert_of, alert_reason, by_alert
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
-from cyme.features.diagnosis.rules.inputs import WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import WITHOUT_BROKER, InstanceState
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.catalogue import alert_of, alert_reason, by_alert
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
+from cyme.watching.diagnosis.rules.inputs import WorkerFacts
+from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction
 from tests.rules.diagnosis.builders import supervised
 from tests.rules.diagnosis.from_alerts import findings_behind
 

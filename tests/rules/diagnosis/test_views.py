@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.alerts.rules.firing import AlertBook, Unseen
-from cyme.features.diagnosis.rules.catalogue import CATALOGUE
-from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
-from cyme.features.diagnosis.rules.observations import WORDS, observed
-from cyme.features.diagnosis.rules.scope import Scope
-from cyme.features.mutes.rules import Mute, marked, mutes_of
 from cyme.values import replace
+from cyme.watching.alerts.rules.firing import AlertBook, Unseen
+from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
+from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
+from cyme.watching.diagnosis.rules.observations import WORDS, observed
+from cyme.watching.diagnosis.rules.scope import Scope
+from cyme.watching.mutes.rules import Mute, marked, mutes_of
 
 OF_APP = {"app": "shop", "queue": "orders", "instance": "w1", "schedule": "often"}
 SUBJECTS = OF_APP | {"branch": "b2", "broker": "mq", "target": "chat"}

@@ -4,13 +4,18 @@ import re
 
 import pytest
 
-from cyme.features.diagnosis.rules.additions import additions_missing
-from cyme.features.diagnosis.rules.backlog import Backlog
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import DoubledSchedule, QueueProgress, WorkerFacts
-from cyme.features.diagnosis.rules.seen import stranded
-from cyme.features.diagnosis.rules.watched import (
+from cyme.models.broker import REDIS
+from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
+from cyme.models.running_workers import Announcement, WorkerProfile
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.values import replace
+from cyme.watching.diagnosis.rules.additions import additions_missing
+from cyme.watching.diagnosis.rules.backlog import Backlog
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import DoubledSchedule, QueueProgress, WorkerFacts
+from cyme.watching.diagnosis.rules.seen import stranded
+from cyme.watching.diagnosis.rules.watched import (
     Signs,
     leaving,
     left_behind,
@@ -18,20 +23,15 @@ from cyme.features.diagnosis.rules.watched import (
     names_of_several,
     watched_workers,
 )
-from cyme.models.broker import REDIS
-from cyme.models.inspection import DeliveredTask, Inspection, WorkerAnswer
-from cyme.models.running_workers import Announcement, WorkerProfile
-from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.monitoring import roster
-from cyme.monitoring.missing_periods import Span
-from cyme.monitoring.roster import Roster
-from cyme.monitoring.seen_workers import workers_seen
-from cyme.monitoring.task_stats import TaskLedger
-from cyme.values import replace
+from cyme.watching.history.missing_periods import Span
+from cyme.watching.ledger.seen_workers import workers_seen
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.workers import roster
+from cyme.watching.workers.roster import Roster
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import NOW, facts, supervised, unrun, watched
 from tests.rules.diagnosis.test_diagnosis import STUCK
-from tests.rules.monitoring.described import described
+from tests.rules.ledger.described import described
 
 
 class Watch:

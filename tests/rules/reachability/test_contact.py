@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.reachability.rules import (
+from cyme.models.records import Broker
+from cyme.watching.reachability.rules import (
     CONTACT_S_MAX,
     FORGET_AFTER_S,
     Contact,
     is_outnumbered,
     is_shared,
 )
-from cyme.models.records import Broker
 
 
 @pytest.mark.parametrize(

@@ -1,10 +1,10 @@
 """Builds the two sides of a task for the rules of a trial."""
 
-from cyme.features.releases.rules.hangs import TaskRun
-from cyme.features.releases.rules.task_comparison import TrialWork, compare
-from cyme.features.releases.rules.task_sides import TaskSides
-from cyme.monitoring.accounts.periods import Period
-from cyme.monitoring.accounts.worker_counts import Interval, WorkerCounts
+from cyme.watching.accounts.periods import Period
+from cyme.watching.accounts.worker_counts import Interval, WorkerCounts
+from cyme.watching.releases.rules.hangs import TaskRun
+from cyme.watching.releases.rules.task_comparison import TrialWork, compare
+from cyme.watching.releases.rules.task_sides import TaskSides
 
 NOW = 100_000.0
 

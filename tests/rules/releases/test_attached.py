@@ -2,24 +2,24 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.observations import failed_release
-from cyme.features.releases.rules.attached_trial import next_step
-from cyme.features.releases.rules.blame import Health
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models import releases
 from cyme.models.records import EPOCH_STAMP, App, ReleaseState
 from cyme.models.releases.attached import is_cut_short
 from cyme.models.releases.groups import GroupRelease
 from cyme.models.running_workers import Life, Presence, RunningWorker, release_name
-from cyme.monitoring.performance.attached_runs import (
+from cyme.values import replace
+from cyme.watching.diagnosis.rules.observations import failed_release
+from cyme.watching.performance.attached_runs import (
     UNNUMBERED_MAX,
     Announced,
     AttachedRuns,
     UnnumberedRun,
 )
-from cyme.monitoring.performance.worker_releases import rejected, withdrawn
-from cyme.values import replace
+from cyme.watching.performance.worker_releases import rejected, withdrawn
+from cyme.watching.releases.rules.attached_trial import next_step
+from cyme.watching.releases.rules.blame import Health
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.task_comparison import Comparison, Tally
 from tests.rules.test_shipping import release
 
 GROUP = "the group celery"

@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
-from cyme.features.releases.rules import pace
-from cyme.features.releases.rules.blame import Health, health, known_findings
-from cyme.features.releases.rules.rollout import next_step
-from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON, EVERYONE, STRANDING, is_diagnosed
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.releases.rules import pace
+from cyme.watching.releases.rules.blame import Health, health, known_findings
+from cyme.watching.releases.rules.rollout import next_step
+from cyme.watching.releases.rules.task_comparison import Comparison, Tally
 from tests.rules.releases.samples import change, deploy
 from tests.rules.releases.sides import NOW, compared, counts, every, running, task
 from tests.rules.releases.test_rollout import BUSY, UP, first, fleet, waits

@@ -2,11 +2,11 @@
 
 import pytest
 
-from cyme.features.releases.rules.changes import Changes, Consumers, between, objection, sentences
 from cyme.models.application import Application
 from cyme.models.records import Schedule, Stamp
 from cyme.models.releases import STRANDING
 from cyme.values import replace
+from cyme.watching.releases.rules.changes import Changes, Consumers, between, objection, sentences
 from tests.rules.releases.samples import change, deploy
 
 OLD = Application(

@@ -2,16 +2,16 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Basis, Diagnosis
-from cyme.features.releases.rules.attached_trial import as_release, next_step, reopened
-from cyme.features.releases.rules.blame import GroupScope, Health, health_of_group
-from cyme.features.releases.rules.errors import UNKNOWN, ErrorVerdict
-from cyme.features.releases.rules.group_queues import READER_DUE_S, QueueUse
-from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.releases.groups import histories_of
 from cyme.models.task_events import WorkerEvent
-from cyme.monitoring.heard_workers import WorkerRecord
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Basis, Diagnosis
+from cyme.watching.ledger.heard_workers import WorkerRecord
+from cyme.watching.releases.rules.attached_trial import as_release, next_step, reopened
+from cyme.watching.releases.rules.blame import GroupScope, Health, health_of_group
+from cyme.watching.releases.rules.errors import UNKNOWN, ErrorVerdict
+from cyme.watching.releases.rules.group_queues import READER_DUE_S, QueueUse
+from cyme.watching.releases.rules.task_comparison import Comparison
 from tests.rules.releases.test_attached import (
     BUSY,
     CRASHED,

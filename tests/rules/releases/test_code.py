@@ -1,11 +1,11 @@
 """What a release records of its code, and which code it restores."""
 
-from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import CodeCheck
 from cyme.models import releases
 from cyme.models.records import DeployedCode, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import SAME_CODE, CodeLocations
 from cyme.values import replace
+from cyme.watching.releases.rules import code
+from cyme.watching.releases.rules.fleet import CodeCheck
 from tests.rules.releases.samples import APP, OLD, change, deploy
 
 LINK = "/srv/current"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.rollout import next_step
 from cyme.values import replace
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.rollout import next_step
 from tests.rules.releases.samples import change, deploy
 from tests.rules.releases.test_blame import last
 from tests.rules.releases.test_rollout import (

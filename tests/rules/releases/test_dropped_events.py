@@ -1,9 +1,9 @@
 """Dropped tasks fail no release, and do not pass as evidence either."""
 
-from cyme.features.releases.rules.dropped_events import despite
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.task_comparison import Comparison
-from cyme.monitoring.missing_periods import Reason, Span
+from cyme.watching.history.missing_periods import Reason, Span
+from cyme.watching.releases.rules.dropped_events import despite
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.task_comparison import Comparison
 
 EVENTS, ROWS = Span(60, 70, Reason.EVENTS_DROPPED), Span(60, 70, Reason.ROWS_DROPPED)
 

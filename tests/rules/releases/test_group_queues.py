@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
-from cyme.features.releases.rules.attached_trial import as_release, next_step
-from cyme.features.releases.rules.blame import Health, health_of_group
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.group_queues import READER_DUE_S, QueueUse
-from cyme.features.releases.rules.work import WorkChange, WorkVerdict
-from cyme.monitoring.task_stats import Send
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis
+from cyme.watching.ledger.task_stats import Send
+from cyme.watching.releases.rules.attached_trial import as_release, next_step
+from cyme.watching.releases.rules.blame import Health, health_of_group
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.group_queues import READER_DUE_S, QueueUse
+from cyme.watching.releases.rules.work import WorkChange, WorkVerdict
 from tests.rules.releases.test_attached import BUSY, NEW, OLD, ON_TRIAL, TRIAL, pod
 from tests.rules.releases.test_blame import GAP, found
 

@@ -2,16 +2,16 @@
 
 import pytest
 
-from cyme.features.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
-from cyme.features.releases.rules.verdicts import AppVerdicts
 from cyme.models.records.merging import merged
 from cyme.models.releases import has_gone_wrong, verdict_of
 from cyme.models.releases.groups import histories_of
-from cyme.monitoring.accounts.record import Accounts, Ending
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.accounts.storage import decoded, encoded
-from cyme.monitoring.performance.runs import Series
 from cyme.values import replace
+from cyme.watching.accounts.record import Accounts, Ending
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.accounts.storage import decoded, encoded
+from cyme.watching.performance.runs import Series
+from cyme.watching.releases.rules.group_errors import GroupRuns, earlier_code, judged_in_group
+from cyme.watching.releases.rules.verdicts import AppVerdicts
 from tests.rules.releases.test_attached import FAILED, GOOD, ON_TRIAL, V1, record
 from tests.rules.releases.test_noticing import had
 

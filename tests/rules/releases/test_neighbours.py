@@ -2,19 +2,19 @@
 
 import pytest
 
-from cyme.features.releases.rules import outlines
-from cyme.features.releases.rules.attached_trial import next_step, workers_of
-from cyme.features.releases.rules.blame import Health
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.group_errors import GroupRuns, judged_in_group, sides_in_group
-from cyme.features.releases.rules.outlines import Review
-from cyme.features.releases.rules.waiting_calls import Waiting, WaitingCall
 from cyme.models.releases.groups import histories_of
 from cyme.models.releases.outlines import Call, Outline, TaskOutline
-from cyme.monitoring.accounts.record import Accounts, Ending
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.performance.runs import Series
 from cyme.values import replace
+from cyme.watching.accounts.record import Accounts, Ending
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.performance.runs import Series
+from cyme.watching.releases.rules import outlines
+from cyme.watching.releases.rules.attached_trial import next_step, workers_of
+from cyme.watching.releases.rules.blame import Health
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.group_errors import GroupRuns, judged_in_group, sides_in_group
+from cyme.watching.releases.rules.outlines import Review
+from cyme.watching.releases.rules.waiting_calls import Waiting, WaitingCall
 from tests.rules.releases.test_attached import (
     BACK,
     BUSY,

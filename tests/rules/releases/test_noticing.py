@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.features.releases.rules.noticing import Observation
 from cyme.models import releases
 from cyme.models.groups import GROUPS_MAX
 from cyme.models.releases import Verdict
@@ -14,6 +13,7 @@ from cyme.models.releases.groups import (
     surplus,
 )
 from cyme.values import replace
+from cyme.watching.releases.rules.noticing import Observation
 from tests.rules.releases.test_attached import BACK, CRASHED, FAILED, OLD, ON_TRIAL, pod, record
 from tests.rules.test_shipping import release
 

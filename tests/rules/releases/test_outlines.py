@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.releases.rules import outlines
-from cyme.features.releases.rules.outlines import Review
-from cyme.features.releases.rules.waiting_calls import Waiting, WaitingCall
 from cyme.models.releases import Verdict
 from cyme.models.releases.groups import GroupRelease, histories_of
 from cyme.models.releases.outlines import Call, Outline, TaskOutline
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.values import replace
+from cyme.watching.releases.rules import outlines
+from cyme.watching.releases.rules.outlines import Review
+from cyme.watching.releases.rules.waiting_calls import Waiting, WaitingCall
 
 TRIAL = GroupRelease(group="a", label="v9", queues=("mails",), reached_at=9)
 MAY_REFUSE = ("the new mail has other parameters, and may refuse 1 waiting message",)

@@ -1,11 +1,11 @@
 """A deploy names each periodic task that Cyme will not send."""
 
-from cyme.features.releases.rules.changes import Changes, Consumers, doubts, objection, sentences
-from cyme.features.releases.rules.periodic_tasks import unsent_entries
 from cyme.models.application import Application
 from cyme.models.records import App, Schedule, Stamp, WorkerSpec
 from cyme.models.releases import COMPARISON, STRANDING
 from cyme.values import replace
+from cyme.watching.releases.rules.changes import Changes, Consumers, doubts, objection, sentences
+from cyme.watching.releases.rules.periodic_tasks import unsent_entries
 from tests.rules.releases.samples import deploy
 
 STAMP = Stamp(1, 0, "b1")

@@ -5,7 +5,6 @@ from itertools import pairwise
 import pytest
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules import keeping, retention
 from cyme.models import releases
 from cyme.models.records import (
     EPOCH_STAMP,
@@ -16,8 +15,9 @@ from cyme.models.records import (
     Revision,
     WorkerSpec,
 )
-from cyme.monitoring.performance.worker_releases import withdrawn
 from cyme.values import replace
+from cyme.watching.performance.worker_releases import withdrawn
+from cyme.watching.releases.rules import keeping, retention
 from tests.rules.test_shipping import release
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.features.releases.rules.rollout import next_step
-from cyme.monitoring.accounts.polls import Poll
+from cyme.watching.accounts.polls import Poll
+from cyme.watching.releases.rules.rollout import next_step
 from tests.rules.releases.sides import NOW, compared, counts, task, took
 from tests.rules.releases.test_rollout import first, fleet
 

@@ -2,15 +2,15 @@
 
 import pytest
 
-from cyme.features.releases.rules import report, rollout
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport, CodeCheck, GateRun
-from cyme.features.releases.rules.rollout import next_step, stranded
-from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.records import Instance, ReleaseKind, ReleaseState, WorkerSpec
 from cyme.models.releases import COMPARISON, EVERYONE, going_back, is_admitted
 from cyme.models.workers import WorkerProgress
 from cyme.values import replace
+from cyme.watching.releases.rules import report, rollout
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport, CodeCheck, GateRun
+from cyme.watching.releases.rules.rollout import next_step, stranded
+from cyme.watching.releases.rules.task_comparison import Comparison, Tally
 from tests.rules.releases.samples import NEW, OLD, change, deploy
 
 CHECKING, FIRST, RUNNING, REVERTING, REVERTED, FAILED, DONE = ReleaseState

@@ -1,9 +1,9 @@
 """Which instances and reports count for the next step of a release."""
 
-from cyme.features.releases.rules.errors import ErrorVerdict
-from cyme.features.releases.rules.rollout import next_step, stranded
 from cyme.models.workers import WorkerProgress
 from cyme.values import replace
+from cyme.watching.releases.rules.errors import ErrorVerdict
+from cyme.watching.releases.rules.rollout import next_step, stranded
 from tests.rules.releases.samples import change, deploy
 from tests.rules.releases.test_rollout import BUSY, FIRST, REVERTING, RUNNING, UP, first, fleet
 

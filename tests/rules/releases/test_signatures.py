@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.releases.rules.signatures import Narrowed, call_in, narrowed
-from cyme.features.releases.rules.waiting_calls import WaitingCall, doubts, objection
 from cyme.models.application import Application
 from cyme.models.releases.outlines import Call
+from cyme.watching.releases.rules.signatures import Narrowed, call_in, narrowed
+from cyme.watching.releases.rules.waiting_calls import WaitingCall, doubts, objection
 
 ONE = Call(1)
 BY_NAME = Call(0, frozenset({"user"}))

@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.releases.rules.group_errors import GroupRuns, sides_in_group
-from cyme.features.releases.rules.task_comparison import Tally
-from cyme.features.releases.rules.task_sides import EARLIER_S, sides_of
-from cyme.monitoring.accounts.record import Account
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.accounts.worker_counts import Interval
+from cyme.watching.accounts.record import Account
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.accounts.worker_counts import Interval
+from cyme.watching.releases.rules.group_errors import GroupRuns, sides_in_group
+from cyme.watching.releases.rules.task_comparison import Tally
+from cyme.watching.releases.rules.task_sides import EARLIER_S, sides_of
 from tests.rules.releases.sides import NOW, compared, counts, every, running, task, took
 
 QUICK = took(0.2, 500)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.releases.rules.blame import health
-from cyme.features.releases.rules.rollout import next_step
 from cyme.models.records import ReleaseKind, ReleaseState
 from cyme.models.releases import COMPARISON, EVERYONE, AwaitedTasks, awaited_tasks
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.releases.rules.blame import health
+from cyme.watching.releases.rules.rollout import next_step
 from tests.rules.releases.samples import deploy
 from tests.rules.releases.test_blame import found
 from tests.rules.releases.test_rollout import BUSY, LOADED, fleet

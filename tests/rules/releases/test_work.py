@@ -4,12 +4,12 @@ from random import Random
 
 import pytest
 
-from cyme.features.releases.rules.errors import judged
-from cyme.features.releases.rules.group_errors import GroupRuns, judged_in_group
-from cyme.features.releases.rules.task_comparison import Comparison, Tally
 from cyme.models.task_events import EXPIRED
-from cyme.monitoring.accounts.samples import Sides
 from cyme.values import replace
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.releases.rules.errors import judged
+from cyme.watching.releases.rules.group_errors import GroupRuns, judged_in_group
+from cyme.watching.releases.rules.task_comparison import Comparison, Tally
 from tests.rules.accounts.shop import Shop
 
 

@@ -1,15 +1,15 @@
 """Builds the facts of a review: the tasks of the app ``shop``, and its workers."""
 
-from cyme.features.review.rules.checks import review
-from cyme.features.review.rules.inputs import ReviewedTask, ReviewedWorker, ReviewFacts, Run
 from cyme.models.broker import REDIS
 from cyme.models.inspection import TaskOptions, WorkerSettings
-from cyme.monitoring.accounts.parents import Origin
-from cyme.monitoring.accounts.periods import all_run_times
-from cyme.monitoring.accounts.record import Accounts, Ending
-from cyme.monitoring.accounts.work import Work
-from cyme.monitoring.performance.runs import Series
 from cyme.values import replace
+from cyme.watching.accounts.parents import Origin
+from cyme.watching.accounts.periods import all_run_times
+from cyme.watching.accounts.record import Accounts, Ending
+from cyme.watching.accounts.work import Work
+from cyme.watching.performance.runs import Series
+from cyme.watching.review.rules.checks import review
+from cyme.watching.review.rules.inputs import ReviewedTask, ReviewedWorker, ReviewFacts, Run
 from tests.rules.diagnosis import builders
 from tests.rules.diagnosis.builders import NOW
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.review.rules.items import Check
 from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import Holding
 from cyme.models.task_events import handled_class_in
-from cyme.monitoring.accounts.periods import all_run_times
 from cyme.values import replace
+from cyme.watching.accounts.periods import all_run_times
+from cyme.watching.review.rules.items import Check
 from tests.rules.diagnosis.builders import NOW, active
 from tests.rules.review.builders import Past, run, task, worker
 from tests.rules.review.test_servers import LATE, near

@@ -1,8 +1,9 @@
 """The order of a review, and what counts as passed."""
 
-from cyme.features.mutes.rules import CAUSES, Mute, mutes_of_item
-from cyme.features.review.rules.checks import CHECKS, review
-from cyme.features.review.rules.items import (
+from cyme.values import replace
+from cyme.watching.mutes.rules import CAUSES, Mute, mutes_of_item
+from cyme.watching.review.rules.checks import CHECKS, review
+from cyme.watching.review.rules.items import (
     ITEMS_MAX,
     Check,
     Item,
@@ -11,8 +12,7 @@ from cyme.features.review.rules.items import (
     Unknown,
     together,
 )
-from cyme.features.review.rules.rule import rounded_up
-from cyme.values import replace
+from cyme.watching.review.rules.rule import rounded_up
 from tests.rules.review.builders import Past, facts, outcome, task
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules.drops import SAMPLES_MAX
-from cyme.features.review.rules.items import Check
 from cyme.models.broker import RABBITMQ, SQS
 from cyme.models.inspection import Container, RedisInfo, StoredResults
+from cyme.watching.diagnosis.rules.drops import SAMPLES_MAX
+from cyme.watching.review.rules.items import Check
 from tests.rules.diagnosis.builders import active, looks, scheduled
 from tests.rules.review.builders import Past, facts, outcome, run, task, worker
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.review.rules.inputs import BeatEntry, Retried
-from cyme.features.review.rules.items import Check
-from cyme.monitoring.accounts.kinds import LOST
 from cyme.values import replace
+from cyme.watching.accounts.kinds import LOST
+from cyme.watching.review.rules.inputs import BeatEntry, Retried
+from cyme.watching.review.rules.items import Check
 from tests.rules.diagnosis.builders import NOW, active, reserved
 from tests.rules.review.builders import Past, facts, outcome, run, task, worker
 

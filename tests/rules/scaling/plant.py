@@ -4,10 +4,10 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 
-from cyme.features.scaling.rules.inputs import GroupLoad, Outcome, Phase, ScalingAction, Worker
-from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
-from cyme.monitoring.accounts.evidence import Count
+from cyme.watching.accounts.evidence import Count
+from cyme.watching.scaling.rules.inputs import GroupLoad, Outcome, Phase, ScalingAction, Worker
+from cyme.watching.scaling.rules.plan import plan
 
 LOOK_S = 2.0
 START_S = 6.0

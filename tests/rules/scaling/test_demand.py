@@ -1,8 +1,8 @@
 """What the looks at a group show of its slots, its arrivals and its restarts."""
 
-from cyme.features.scaling.rules.demand import Demand, observed
-from cyme.features.scaling.rules.inputs import GroupLoad, Phase, Worker
 from cyme.models.scaling import WorkerLoad
+from cyme.watching.scaling.rules.demand import Demand, observed
+from cyme.watching.scaling.rules.inputs import GroupLoad, Phase, Worker
 
 STARTING = Worker(name="b", phase=Phase.STARTING)
 

@@ -1,8 +1,8 @@
 """The choice of the size to which a group returns when its failures rise."""
 
-from cyme.features.scaling.rules.failures import SHRINK_WAIT_S, Growth, Size, judged
-from cyme.features.scaling.rules.inputs import Outcome
-from cyme.monitoring.accounts.evidence import Count
+from cyme.watching.accounts.evidence import Count
+from cyme.watching.scaling.rules.failures import SHRINK_WAIT_S, Growth, Size, judged
+from cyme.watching.scaling.rules.inputs import Outcome
 
 SMALL, UNTRIED = Size(1, False, Count(0, 50)), Size(1, True, Count(0, 2))
 

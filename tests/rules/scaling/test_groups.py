@@ -2,9 +2,9 @@
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import Phase, ScalingAction
 from cyme.models.scaling import Bounds, GroupBounds
 from cyme.values import replace
+from cyme.watching.scaling.rules.inputs import Phase, ScalingAction
 from tests.rules.scaling.plant import Plant
 from tests.rules.scaling.test_plan import actions, looked_at, worker
 

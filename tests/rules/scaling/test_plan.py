@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import GroupLoad, Phase, ScalingAction, Worker
-from cyme.features.scaling.rules.plan import LEAVE_QUEUES_TIMEOUT_S, plan, retirements
 from cyme.models.scaling import Bounds, WorkerLoad
 from cyme.values import replace
+from cyme.watching.scaling.rules.inputs import GroupLoad, Phase, ScalingAction, Worker
+from cyme.watching.scaling.rules.plan import LEAVE_QUEUES_TIMEOUT_S, plan, retirements
 from tests.rules.scaling.plant import START_S, Plant
 
 BOUNDS = Bounds(wait_under_s=30, min=1, max=12)

@@ -3,12 +3,6 @@
 import pytest
 
 from cyme.errors import Conflict, InvalidRequest
-from cyme.features.scaling.rules.policies import (
-    changed,
-    changed_group,
-    check_maximums,
-    check_minimums,
-)
 from cyme.models.groups import sorted_queues
 from cyme.models.records import Instance, WorkerSpec
 from cyme.models.scaling import (
@@ -21,6 +15,12 @@ from cyme.models.scaling import (
     concurrency_max,
 )
 from cyme.values import replace
+from cyme.watching.scaling.rules.policies import (
+    changed,
+    changed_group,
+    check_maximums,
+    check_minimums,
+)
 
 STANDING = Scaling(standing=Bounds(wait_under_s=5, min=2, max=4))
 

@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.scaling.rules.queues import (
+from cyme.models.groups import Group
+from cyme.watching.scaling.rules.queues import (
     SIDE_BY_SIDE_S,
     Claim,
     Remembered,
     scaled_to_zero,
     shares,
 )
-from cyme.models.groups import Group
 
 
 def stored(queues, since=0.0, name="", **more):

@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of, sent_runs
-from cyme.features.schedules.rules.timetable import recurrence
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import BeatEntry, SendingPlan, plan_of, with_plan
 from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
 from cyme.values import replace
+from cyme.watching.schedules.rules.beat_entries import missed_run, names_of, schedule_of, sent_runs
+from cyme.watching.schedules.rules.timetable import recurrence
 
 NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
 MESSAGE = '{"headers": {}, "properties": {}}'

@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules.crontab import CRON_CHARS_MAX, read_crontab
+from cyme.watching.schedules.rules.crontab import CRON_CHARS_MAX, read_crontab
 
 NEW_YEAR = datetime.fromisoformat("2026-01-01")  # a Thursday
 

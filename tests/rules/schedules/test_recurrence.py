@@ -6,8 +6,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules import zones
-from cyme.features.schedules.rules.recurrence import recurrence_of
+from cyme.watching.schedules.rules import zones
+from cyme.watching.schedules.rules.recurrence import recurrence_of
 
 
 def moment(text):

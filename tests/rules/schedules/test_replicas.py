@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.schedules.rules.replicas import continued, fingerprint
 from cyme.models.moments import CHECKPOINTS_MAX, Checkpoint, Moments, moments_of
 from cyme.models.records import Schedule, Stamp
 from cyme.values import replace
+from cyme.watching.schedules.rules.replicas import continued, fingerprint
 
 OURS = Schedule(app="shop", name="s", task="t", every_s=5.0, since=90.0, stamp=Stamp(1, 0, "b"))
 THEIRS = Checkpoint(until=70.0, sender="shop@1", created_at=1.0, since=2.0)

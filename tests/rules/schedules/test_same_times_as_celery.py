@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from celery.schedules import crontab, schedule
 
-from cyme.features.schedules.rules.recurrence import recurrence_of
+from cyme.watching.schedules.rules.recurrence import recurrence_of
 
 ZONES = (
     "UTC", "Africa/Cairo", "Africa/Casablanca", "America/Havana", "America/Los_Angeles",

@@ -3,8 +3,8 @@
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
+from cyme.watching.schedules.rules.changes import changed_schedule
 
 NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
 NEW = Schedule(app=AppName("shop"), name=ScheduleName("s"), task="", stamp=EPOCH_STAMP)

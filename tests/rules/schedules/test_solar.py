@@ -9,8 +9,8 @@ import pytest
 from celery import Celery, schedules
 
 from cyme.errors import InvalidRequest
-from cyme.features.schedules.rules.recurrence import recurrence_of
-from cyme.features.schedules.rules.solar import EVENTS
+from cyme.watching.schedules.rules.recurrence import recurrence_of
+from cyme.watching.schedules.rules.solar import EVENTS
 
 YEAR = range(1_767_225_600, 1_767_225_600 + 365 * 86_400)  # 2026
 VIENNA, SYDNEY, HAMMERFEST, SUVA = (48.2, 16.4), (-33.9, 151.2), (70.7, 23.7), (-18.1, 178.4)

@@ -2,7 +2,10 @@ from uuid import UUID
 
 import pytest
 
-from cyme.features.schedules.rules.timetable import (
+from cyme.models.prepared_tasks import SendingPlan, with_plan
+from cyme.models.records import AppName, Schedule, ScheduleName, Stamp
+from cyme.values import replace
+from cyme.watching.schedules.rules.timetable import (
     LATE_S_MAX,
     Run,
     Timetable,
@@ -11,9 +14,6 @@ from cyme.features.schedules.rules.timetable import (
     recurrence,
     run_id,
 )
-from cyme.models.prepared_tasks import SendingPlan, with_plan
-from cyme.models.records import AppName, Schedule, ScheduleName, Stamp
-from cyme.values import replace
 
 NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
 
@@ -117,7 +117,7 @@ def test_a_timing_that_comes_to_its_end_is_dropped(monkeypatch):
         def after(self, moment):
             return next((at for at in (NOON + 1, NOON + 2) if at > moment), None)
 
-    monkeypatch.setattr("cyme.features.schedules.rules.timetable.recurrence", lambda _: Twice())
+    monkeypatch.setattr("cyme.watching.schedules.rules.timetable.recurrence", lambda _: Twice())
     made = timetable(schedule())
     assert due(made, 5.0) == [("s", 1.0), ("s", 2.0)]
     assert made.next_at is None

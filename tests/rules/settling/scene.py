@@ -1,12 +1,12 @@
 """A ledger with one worker of the queue ``orders``, and what a look at its tasks finds."""
 
-from cyme.features.settling.rules.inputs import Evidence, QueueContent, QuietTask, Signs
-from cyme.features.settling.rules.verdicts import MAY_HAVE_ENDED, verdict_on
 from cyme.models.inspection import HeldTask, Holding, OwnCount, WorkerAnswer
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
-from cyme.monitoring.attempts.states import WhyUnknown
-from cyme.monitoring.heard_workers import PERIODS_MISSED_MAX
-from cyme.monitoring.task_stats import TaskLedger
+from cyme.watching.attempts.states import WhyUnknown
+from cyme.watching.ledger.heard_workers import PERIODS_MISSED_MAX
+from cyme.watching.ledger.task_stats import TaskLedger
+from cyme.watching.settling.rules.inputs import Evidence, QueueContent, QuietTask, Signs
+from cyme.watching.settling.rules.verdicts import MAY_HAVE_ENDED, verdict_on
 
 BEGAN_AT = 1_000_000.0
 NODE = "w1@pod"

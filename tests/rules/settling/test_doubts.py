@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.features.settling.rules import doubts
-from cyme.features.settling.rules.doubts import OVERDUE_S, PAUSE_S_MAX
+from cyme.watching.settling.rules import doubts
+from cyme.watching.settling.rules.doubts import OVERDUE_S, PAUSE_S_MAX
 from tests.rules.settling.scene import SILENCE_S, Scene
 
 

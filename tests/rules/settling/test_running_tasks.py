@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from cyme.features.settling.rules.inputs import QueueContent, Supervised
-from cyme.features.settling.rules.processes import FROZEN_S_MAX, ORDER_MARGIN_S, RECONNECT_S
-from cyme.features.settling.rules.verdicts import LONG_RUN_S
 from cyme.models.inspection import TASKS_MAX, Holding
 from cyme.models.task_events import Statement
-from cyme.monitoring.heard_workers import WORKER_KEPT_S
+from cyme.watching.ledger.heard_workers import WORKER_KEPT_S
+from cyme.watching.settling.rules.inputs import QueueContent, Supervised
+from cyme.watching.settling.rules.processes import FROZEN_S_MAX, ORDER_MARGIN_S, RECONNECT_S
+from cyme.watching.settling.rules.verdicts import LONG_RUN_S
 from tests.rules.settling.scene import NODE, SILENCE_S, Scene
 
 FILLED = {"orders": QueueContent(is_empty=False)}

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cyme.features.settling.rules.deliveries import is_same_delivery
-from cyme.features.settling.rules.inputs import QueueContent
 from cyme.models.inspection import DeliveredTask, Holding
 from cyme.models.task_events import Statement
+from cyme.watching.settling.rules.deliveries import is_same_delivery
+from cyme.watching.settling.rules.inputs import QueueContent
 from tests.rules.settling.scene import NODE, Scene
 
 

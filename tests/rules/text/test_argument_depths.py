@@ -1,7 +1,7 @@
 import pytest
 
 from cyme.models.task_events import WorkerEvent
-from cyme.monitoring.values.depths import ArgumentDepths
+from cyme.watching.values.depths import ArgumentDepths
 from cyme.worker_protocol.arguments import DEEP_S
 
 

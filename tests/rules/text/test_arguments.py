@@ -4,10 +4,10 @@ import json
 import pytest
 from celery.utils.saferepr import saferepr
 
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
-from cyme.monitoring.values.matching import is_simple_text
-from cyme.text.arguments import ArgumentMask, Unmasked, arguments_in, keys_in
+from cyme.base.text.arguments import ArgumentMask, Unmasked, arguments_in, keys_in
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.filters import NOWHERE, TaskFilter, matcher
+from cyme.watching.values.matching import is_simple_text
 
 SECRETS = [
     "hush",
@@ -224,7 +224,7 @@ def test_a_stray_quote_before_a_secret_leaves_no_part_of_it(write):
 
 def test_a_text_without_a_key_is_not_parsed(monkeypatch):
     parsed = []
-    monkeypatch.setattr("cyme.text.values.read", lambda text: parsed.append(text) or [])
+    monkeypatch.setattr("cyme.base.text.values.read", lambda text: parsed.append(text) or [])
     assert ArgumentMask()._without_keyed("{'order': 7}", set()) == "{'order': 7}"
     assert parsed == []
 

@@ -5,8 +5,8 @@ from datetime import date
 import pytest
 from celery.utils.saferepr import saferepr
 
-from cyme.text.calls import keywords_in, positional_in
-from cyme.text.urls import MASK
+from cyme.base.text.calls import keywords_in, positional_in
+from cyme.base.text.urls import MASK
 
 
 def test_plain_values_are_read_back():

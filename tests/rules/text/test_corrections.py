@@ -2,9 +2,9 @@
 
 import pytest
 
+from cyme.base.text.corrections import Correction
+from cyme.base.text.urls import MASK
 from cyme.errors import InvalidRequest
-from cyme.text.corrections import Correction
-from cyme.text.urls import MASK
 
 ARGS = [2**70, "USD", {"login": "ann", "password": "hush"}]
 KWARGS = {"card": "4000", "emial": "ann"}

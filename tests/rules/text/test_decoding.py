@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.text.decoding import decoded, may_be_unstorable, storable, without_bom
+from cyme.base.text.decoding import decoded, may_be_unstorable, storable, without_bom
 
 TEXT = 'name = "café"\r\n'
 

@@ -1,3 +1,4 @@
+from cyme.base.text.arguments import ArgumentMask, Unmasked
 from cyme.models.task_events import (
     FAILED,
     RECEIVED,
@@ -7,8 +8,7 @@ from cyme.models.task_events import (
     TaskEventKind,
     WorkerEvent,
 )
-from cyme.monitoring.values.event_gate import EventGate
-from cyme.text.arguments import ArgumentMask, Unmasked
+from cyme.watching.values.event_gate import EventGate
 
 FRAME = '  File "a.py", line 1, in f'
 

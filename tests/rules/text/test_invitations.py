@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.text.invitations import Guest, Invitation, invitation_in, is_invitation
+from cyme.base.text.invitations import Guest, Invitation, invitation_in, is_invitation
 
 JOIN = Invitation(Guest.MACHINE, ("10.0.0.1:8443", "[2001:db8::1]:443"), "ab" * 32, "cyme_a_secret")
 TOKEN = JOIN.token

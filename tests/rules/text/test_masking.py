@@ -1,8 +1,8 @@
 import pytest
 
+from cyme.base.text.masking import harmless_options, masked_text, masked_value, secrets_of
 from cyme.models.access import Caller, Clearance, Role
 from cyme.models.records import Broker, WorkerSpec
-from cyme.text.masking import harmless_options, masked_text, masked_value, secrets_of
 
 ENV = {
     "API_KEY": "sk-0123456789",

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.listing.filters import NOWHERE, TaskFilter, matcher
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.filters import NOWHERE, TaskFilter, matcher
 
 ACTION, LIST = "action", "list"
 ALL = {ACTION, LIST}

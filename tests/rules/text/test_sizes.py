@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.text.sizes import SIZE_BYTES_MAX, bytes_in, size_form, size_text
+from cyme.base.text.sizes import SIZE_BYTES_MAX, bytes_in, size_form, size_text
 
 M = 1024**2
 

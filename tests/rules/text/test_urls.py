@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.text.urls import (
+from cyme.base.text.urls import (
     MASK,
     check,
     has_one_password,

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.text.values import changed, groups_in, read, values_under
+from cyme.base.text.values import changed, groups_in, read, values_under
 
 
 @given(st.text("ab ,:=&'\"\\(){}[]<>."))

@@ -1,14 +1,14 @@
 """The unfinished tasks of a queue are listed once, and their counts agree with the list."""
 
-from cyme.features.waiting.rules import (
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.running_workers import RunningWorker
+from cyme.models.tasks import WaitingTask
+from cyme.watching.waiting.rules import (
     Stage,
     contents_of,
     part_at_broker,
     parts_at_worker,
 )
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
-from cyme.models.running_workers import RunningWorker
-from cyme.models.tasks import WaitingTask
 
 
 def queued(*uuids, length=None, wanted=10):

@@ -5,13 +5,13 @@ import json
 import pytest
 
 from cyme.errors import Conflict, InvalidRequest
-from cyme.features.diagnosis.rules.findings import Diagnosis
-from cyme.features.diagnosis.rules.limits import LimitFacts, Rise, with_limits
-from cyme.features.limits.rules import PAUSED_VALUES_MAX, with_pause, without_pause, workers_file
 from cyme.models.limit_warnings import limit_warnings
 from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.running_workers import RunningWorker
 from cyme.values import replace
+from cyme.watching.diagnosis.rules.findings import Diagnosis
+from cyme.watching.diagnosis.rules.limits import LimitFacts, Rise, with_limits
+from cyme.watching.limits.rules import PAUSED_VALUES_MAX, with_pause, without_pause, workers_file
 from cyme.worker_protocol.limits.definitions import Limit, key_of
 
 CALL = TaskLimit(task="call", at_once=2, rate="9/m")

@@ -2,9 +2,9 @@
 
 import json
 
-from cyme.features.workflows.rules.drawing import rows_of
-from cyme.features.workflows.rules.shape import shape_of
-from cyme.monitoring.workflows import WorkflowTask
+from cyme.watching.attempts.workflows import WorkflowTask
+from cyme.watching.workflows.rules.drawing import rows_of
+from cyme.watching.workflows.rules.shape import shape_of
 from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 NOW = 1_000.0

@@ -3,10 +3,10 @@
 import pytest
 
 from cyme.errors import CannotContinue, Conflict
-from cyme.features.workflows.rules import continuing
-from cyme.features.workflows.rules.shape import shape_of
 from cyme.models.tasks import KeptChord, KeptDetails
 from cyme.values import replace
+from cyme.watching.workflows.rules import continuing
+from cyme.watching.workflows.rules.shape import shape_of
 from tests.rules.workflows.tasks import member, plan, task, unlock
 
 CHORD = KeptChord(group="G", callback=("end",))

@@ -6,15 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.features.workflows.rules import drawing
-from cyme.features.workflows.rules.drawing import period_of
-from cyme.features.workflows.rules.relatives import relatives_of
-from cyme.features.workflows.rules.shape import DEPTH_MAX, Progress, plan_in, shape_of, steps_in
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.attempts.record import TRIES_MAX
-from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.workflows import Ties, WorkflowTask, workflow_task
 from cyme.values import astuple
+from cyme.watching.attempts.record import TRIES_MAX
+from cyme.watching.attempts.workflows import Ties, WorkflowTask, workflow_task
+from cyme.watching.ledger.recent_tasks import RecentTasks
+from cyme.watching.workflows.rules import drawing
+from cyme.watching.workflows.rules.drawing import period_of
+from cyme.watching.workflows.rules.relatives import relatives_of
+from cyme.watching.workflows.rules.shape import DEPTH_MAX, Progress, plan_in, shape_of, steps_in
 from tests.rules.workflows.tasks import NOW, member, plan, rows, task, tree, unlock
 
 

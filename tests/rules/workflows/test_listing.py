@@ -3,16 +3,16 @@
 import pytest
 
 from cyme.errors import InvalidRequest
-from cyme.features.workflows.rules.listing import (
+from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.attempts.workflows import Tally, Ties, key_of
+from cyme.watching.history.missing_periods import Reason, Span
+from cyme.watching.workflows.rules.listing import (
     state_named,
     summary_of,
     ties_of,
     with_drops,
     with_tallies,
 )
-from cyme.monitoring.attempts.snapshot import TaskSnapshot
-from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.workflows import Tally, Ties, key_of
 from tests.rules.workflows.tasks import NOW, member, plan, task, unlock
 
 

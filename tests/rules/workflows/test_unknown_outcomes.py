@@ -1,6 +1,6 @@
 """Workflows with a task whose end no event has reported."""
 
-from cyme.features.workflows.rules.listing import summary_of, with_drops
+from cyme.watching.workflows.rules.listing import summary_of, with_drops
 from tests.rules.workflows.tasks import NOW, member, plan, rows, task, tree
 
 FIRST = task("pay", state="UNKNOWN", run_s=500, plan=plan(("ship", ".")))

@@ -2,8 +2,8 @@
 
 import json
 
-from cyme.application.launch import launch_of
-from cyme.application.specs import WorkerDefaults, effective_spec
+from cyme.controller.application.launch import launch_of
+from cyme.controller.application.specs import WorkerDefaults, effective_spec
 from cyme.models.records import Broker, WorkerSpec
 from cyme.models.records.merging import has_extra_fields
 from cyme.models.releases import released

@@ -13,34 +13,34 @@ from typing import Any, NoReturn
 import gevent
 from msgspec import structs
 
-from cyme.application.known import KnownApplications
+from cyme.api.service.hosting.parts import HostingParts
+from cyme.api.service.hosting.service import HostingService
+from cyme.api.service.parts import Parts
+from cyme.api.service.service import Service
+from cyme.base.greenlets.part import Part
+from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.branch.hosting_binding import LateReports
 from cyme.branch.loops import Loops, make_loops
+from cyme.controller.application.known import KnownApplications
 from cyme.errors import BrokerRefused
-from cyme.events.event import Event
-from cyme.events.log import Journal
-from cyme.features.alerts.targets import AlertTargets
-from cyme.features.cancelling.file import CancelledTasks
-from cyme.features.mutes.shared import SharedMutes
-from cyme.features.releases.attached.loop import NOTICE_PERIOD_S_MAX
-from cyme.features.schedules.unsent import UnsentRuns
-from cyme.features.tokens.shared import SharedTokens
-from cyme.greenlets.part import Part
-from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.hosting.adoption.file import AdoptionFile
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Record, Release
 from cyme.models.releases import OPEN, RolloutOptions, Verdict, labelled, revision_for
 from cyme.models.status import InstanceStatus
-from cyme.monitoring.history.writer import DAY_S, HistoryWriter
-from cyme.monitoring.queues import QueueMonitor, QueuePollers
 from cyme.peers.peers import Peers
-from cyme.service.hosting.parts import HostingParts
-from cyme.service.hosting.service import HostingService
-from cyme.service.parts import Parts
-from cyme.service.service import Service
+from cyme.store.journal.event import Event
+from cyme.store.journal.log import Journal
 from cyme.store.records import RecordStore
+from cyme.watching.alerts.targets import AlertTargets
+from cyme.watching.cancelling.file import CancelledTasks
+from cyme.watching.history.writer import DAY_S, HistoryWriter
+from cyme.watching.mutes.shared import SharedMutes
+from cyme.watching.queues.monitor import QueueMonitor, QueuePollers
+from cyme.watching.releases.attached.loop import NOTICE_PERIOD_S_MAX
+from cyme.watching.schedules.unsent import UnsentRuns
+from cyme.watching.tokens.shared import SharedTokens
 from tests.support.cluster import FakeMembers
 from tests.support.inspections import FakeStacks
 from tests.support.playing.ports import SceneBroker, SceneCode, SceneSupervisor

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from itertools import count
 from typing import Any, cast
 
-from cyme.application.launch_options import HEARTBEAT_INTERVAL_S
+from cyme.controller.application.launch_options import HEARTBEAT_INTERVAL_S
 from cyme.models.task_events import EXPIRED, Statement, TaskEvent, Usage, WorkerEvent, why_returned
 from cyme.models.task_events import TaskEventKind as Kind
 from cyme.values import replace

@@ -19,7 +19,7 @@ from gevent.hub import Hub, set_hub
 from gevent.monkey import get_original
 from gevent.threadpool import ThreadPool
 
-from cyme.greenlets import cooperation
+from cyme.base.greenlets import cooperation
 from tests.support.clock import WALL_S
 
 #: The monotonic time at the start. Much code takes 0 for long ago.

@@ -10,9 +10,9 @@ from enum import StrEnum
 from random import Random
 from typing import TYPE_CHECKING
 
-from cyme.features.tokens.rules import TokenName
 from cyme.models.records import EPOCH_STAMP, BranchId, Instance, Record, Stamp, WorkerSpec
 from cyme.models.records.sync_items import Key, joined, key_of
+from cyme.watching.tokens.rules import TokenName
 
 if TYPE_CHECKING:
     from tests.support.simulation.life import Life

@@ -10,8 +10,6 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport, CodeCheck
-from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version
 from cyme.models.records import (
@@ -26,6 +24,8 @@ from cyme.models.records import (
 )
 from cyme.models.releases import CodeLocations, RolloutOptions, Writer
 from cyme.models.workers import WorkerProgress
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport, CodeCheck
+from cyme.watching.releases.rules.task_comparison import Comparison
 from tests.support.simulation.watch import Violation
 
 #: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.

@@ -16,8 +16,6 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from random import Random
 
-from cyme.features.releases.rules import rollout
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -36,6 +34,8 @@ from cyme.models.records.merging import merged
 from cyme.models.releases import OPEN, Writer
 from cyme.store.index import RecordIndex
 from cyme.values import replace
+from cyme.watching.releases.rules import rollout
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport
 from tests.support.simulation.release_requests import (
     CODE,
     REQUESTS,

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport
-from cyme.features.releases.rules.rollout import is_loaded, next_step
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT
 from cyme.models.records import App, BranchId, Record, Release, WorkerSpec
 from cyme.models.releases import OPEN, Writer
 from cyme.peers.ranking import ranking
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport
+from cyme.watching.releases.rules.rollout import is_loaded, next_step
 from tests.support.simulation.machines import Phase, SimulatedWorker
 from tests.support.simulation.release_requests import (
     CODE,

@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
-from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run, Timetable, recurrence
 from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
+from cyme.watching.schedules.rules.timetable import LATE_S_MAX, Run, Timetable, recurrence
 from tests.support.simulation.watch import Violation
 
 #: The broker gives the lease to another branch after this many seconds of silence.

@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING
 
-from cyme.features.tokens.catch_up import CatchUp
-from cyme.features.tokens.rules import ClusterToken, Purpose, TokenName, merged
 from cyme.hosting.cluster.protocol.fence import STALL_S
 from cyme.hosting.cluster.protocol.node import TICK_S
 from cyme.models.access import Role
 from cyme.models.branches import BranchInfo
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
+from cyme.watching.tokens.catch_up import CatchUp
+from cyme.watching.tokens.rules import ClusterToken, Purpose, TokenName, merged
 from tests.support.simulation.watch import Violation
 
 if TYPE_CHECKING:

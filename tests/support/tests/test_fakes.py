@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.base.text.arguments import Unmasked
 from cyme.errors import BrokerRefused, BrokerUnavailable, Conflict, DeadlineExceeded, NotSupported
 from cyme.models.access import Caller, Role
 from cyme.models.inspection import StrayQueue, StraySearch, WorkerSettings
@@ -10,7 +11,6 @@ from cyme.models.records import EPOCH_STAMP, Broker, Queue
 from cyme.models.releases.outlines import HeldCall, Outline
 from cyme.models.task_events import Statement, TaskEvent, TaskEventKind, WorkerEvent
 from cyme.models.workers import Launch, ProcessState, ProcessStatus
-from cyme.text.arguments import Unmasked
 from tests.support import (
     FakeClock,
     FakeControls,

@@ -4,8 +4,6 @@ from itertools import takewhile
 
 import pytest
 
-from cyme.features.releases.rules import code
-from cyme.features.releases.rules.fleet import AppInstances, BranchReport
 from cyme.models import releases
 from cyme.models.branches import BranchInfo
 from cyme.models.records import App, ReleaseKind, ReleaseState, merging
@@ -13,6 +11,8 @@ from cyme.models.releases import meaning, steps
 from cyme.models.workers import WorkerProgress
 from cyme.peers.ranking import ranking
 from cyme.values import replace
+from cyme.watching.releases.rules import code
+from cyme.watching.releases.rules.fleet import AppInstances, BranchReport
 from tests.simulation.clusters import formed
 from tests.simulation.test_releases import (
     follows_the_app,

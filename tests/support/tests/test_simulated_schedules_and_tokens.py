@@ -4,9 +4,9 @@ from random import Random
 
 import pytest
 
-from cyme.features.schedules.rules.timetable import Timetable
-from cyme.features.tokens.catch_up import CatchUp
-from cyme.features.tokens.rules import TokenName
+from cyme.watching.schedules.rules.timetable import Timetable
+from cyme.watching.tokens.catch_up import CatchUp
+from cyme.watching.tokens.rules import TokenName
 from tests.simulation.clusters import formed
 from tests.support.simulation import schedules, tokens
 from tests.support.simulation.network import split

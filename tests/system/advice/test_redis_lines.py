@@ -12,8 +12,8 @@ import pytest
 import redis
 
 from cyme.brokers.urls import tool_options
-from cyme.features.diagnosis.rules.remedies import ToolLine
 from cyme.models.broker import Broker
+from cyme.watching.diagnosis.rules.remedies import ToolLine
 from tests import own_servers
 from tests.waiting import eventually
 

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from cyme.features.review.rules.items import Check
 from cyme.models.inspection import StoredResults
+from cyme.watching.review.rules.items import Check
 from tests.rules.diagnosis.builders import scheduled
 from tests.rules.review.builders import Past, facts, outcome, task, worker
 from tests.rules.review.test_servers import MIB, drops

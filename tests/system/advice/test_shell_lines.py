@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import kombu
 import pytest
 
-from cyme.features.diagnosis.rules.remedies import ToolLine
+from cyme.watching.diagnosis.rules.remedies import ToolLine
 from tests import own_servers
 from tests.waiting import eventually
 

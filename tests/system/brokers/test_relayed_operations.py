@@ -9,22 +9,22 @@ import psutil
 import pytest
 
 from cyme.brokers.events import files
-from cyme.features.settling.loop import UNREAD_S
+from cyme.models.figures.vitals import QueueVitals
 from cyme.models.records import Broker
-from cyme.monitoring.collector import JUDGE_PERIOD_S
-from cyme.monitoring.history.charts import chart
-from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.recent_tasks import RecentTasks
-from cyme.monitoring.task_charts import ChartFilter
-from cyme.monitoring.vitals import QueueVitals
+from cyme.watching.collecting.collector import JUDGE_PERIOD_S
+from cyme.watching.history.chart_figures import ChartFilter
+from cyme.watching.history.charts import chart
+from cyme.watching.history.writer import HistoryWriter
+from cyme.watching.ledger.recent_tasks import RecentTasks
+from cyme.watching.settling.loop import UNREAD_S
 from tests import own_servers
 from tests.controller.town import Town, put
-from tests.monitoring.collecting import collector, judge, judged, task_event
 from tests.support import WALL_S
 from tests.system.branches import lives
 from tests.system.brokers.shop import shop_with
 from tests.system.clusters import copies, know_each_other, show
 from tests.waiting import eventually
+from tests.watching.collecting.collecting import collector, judge, judged, task_event
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from cyme.text.invitations import Guest, invitation_in
+from cyme.base.text.invitations import Guest, invitation_in
 from cyme.values import replace
 from tests.certificates import self_signed
 from tests.system.computers import Computer, Office, office, token_after

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 import redis
 
-from cyme.features.schedules.broker_schedules import LAST_HOLDER_WAIT_S
+from cyme.watching.schedules.broker_schedules import LAST_HOLDER_WAIT_S
 from tests.own_servers import answers, free_port, redis_server
 from tests.system.clusters import know_each_other
 from tests.waiting import eventually

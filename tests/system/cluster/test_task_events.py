@@ -69,7 +69,7 @@ def totals(branch):
 
 
 @pytest.mark.long
-@pytest.mark.feature("events", "tasks")
+@pytest.mark.feature("tasks")
 def test_how_tasks_go_is_seen_on_every_branch_and_after_the_collector_died(start_branch, target):
     first, second = start_branch(name="branch1"), start_branch(name="branch2")
     know_each_other([first, second])

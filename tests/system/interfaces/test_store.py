@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from celery import Celery
 
-from cyme.text.urls import secrets_in
+from cyme.base.text.urls import secrets_in
 from tests.own_servers import postgres_server
 from tests.system.command import Cyme
 from tests.system.interfaces.test_watch import plain_worker

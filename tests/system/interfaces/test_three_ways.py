@@ -349,7 +349,7 @@ OPERATIONS = {
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("operation", OPERATIONS)
-@pytest.mark.feature("mirroring", "watching", "workers")
+@pytest.mark.feature("mirroring", "watch", "workers")
 def test_an_operation_works_or_is_refused_with_the_reason(workers, operation, way):
     if reason := REFUSED.get((operation, way)):
         with pytest.raises(Refused, match=reason):

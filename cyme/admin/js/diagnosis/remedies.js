@@ -2,7 +2,7 @@
 
    remedyButton(finding.remedy, context, done)    null if this page cannot do it; done() follows a change
 
-   The actions are those of cyme/features/diagnosis/rules/remedies.py. */
+   The actions are those of cyme/watching/diagnosis/rules/remedies.py. */
 
 import { plural } from "../format.js";
 import { guarded } from "../instances/instance-actions.js";

@@ -20,7 +20,7 @@ const DURATION = new RegExp(
     .join("")}$`,
 );
 
-/** Every unit is a power of 1024, as in cyme/text/sizes.py. */
+/** Every unit is a power of 1024, as in cyme/base/text/sizes.py. */
 const UNITS_BYTES = { T: 1024 ** 4, G: 1024 ** 3, M: 1024 ** 2, K: 1024 };
 const SIZE = /^(?:(\d+)\s*B?|(\d+|\d*\.\d+)\s*([KMGT])I?B?)$/i;
 

@@ -8,16 +8,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from cyme.base.greenlets.gather import for_all
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.threads import in_thread
 from cyme.branch.directory import AUTHORITY_FILE, KEYRING_FILE, SECRET_FILE
+from cyme.branch.settings import Settings, shared_dir
 from cyme.errors import AddressUnavailable, StartupError
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.cluster.keyring import Keyring
 from cyme.hosting.cluster.secret import ensure_secret, read_secret
 from cyme.hosting.cluster.sockets.links import ZmqLinks
 from cyme.hosting.rotation.rules import SecretOffer
-from cyme.settings import Settings, shared_dir
 from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)

@@ -24,14 +24,14 @@ from gevent.pool import Group
 from gevent.socket import create_connection, getaddrinfo
 from msgspec import Struct
 
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.text.urls import CLUSTER_SERVER_NAME
 from cyme.branch.hosting.membership.address_file import read_hosts, write_hosts
 from cyme.errors import SettingsError
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.cluster.keyring import Keyring
 from cyme.hosting.joining.cluster_address import ClusterAddress
 from cyme.hosting.joining.rules import api_address
 from cyme.peers.peers import Peers
-from cyme.text.urls import CLUSTER_SERVER_NAME
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)

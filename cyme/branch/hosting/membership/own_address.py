@@ -13,11 +13,11 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Interface, IPv6Interface, ip_address
 
+from cyme.base.text.urls import is_address
 from cyme.branch.hosting.membership.address_file import read_hosts, write_hosts
 from cyme.branch.hosting.setup.addresses import machine_addresses, machine_interfaces
+from cyme.branch.settings import Loaded
 from cyme.hosting.cluster.sockets.endpoints import EVERYWHERE
-from cyme.settings import Loaded
-from cyme.text.urls import is_address
 from cyme.values import replace
 
 logger = logging.getLogger(__name__)

@@ -16,10 +16,10 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
+from cyme.base.text.words import listed
+from cyme.branch.settings import Address, Settings
 from cyme.client.calls import Calls
 from cyme.errors import AddressUnavailable, StartupError
-from cyme.settings import Address, Settings
-from cyme.text.words import listed
 from cyme.values import repr_without
 
 CONNECT_TIMEOUT_S = 3.0

@@ -11,6 +11,8 @@ from urllib.parse import urlsplit
 
 import click
 
+from cyme.base.text.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
+from cyme.base.text.urls import urls_in
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.containers import is_container_process
 from cyme.branch.directory import SECRET_FILE
@@ -25,13 +27,11 @@ from cyme.branch.hosting.setup.machine import Machine, settings_of, wait_for
 from cyme.branch.hosting.setup.process import DetachedProcess, running_branch
 from cyme.branch.hosting.setup.rejoining import is_member, rejoin, remember_apis
 from cyme.branch.options import SectionedCommand, options, split
+from cyme.branch.settings import TABLE, kinds, take_join_token
 from cyme.client.addresses import LOOPBACK
 from cyme.client.pinning import pinned
 from cyme.errors import CymeError, DirectoryLocked, SettingsError, StartupError
 from cyme.hosting.cluster.secret import new_secret, read_secret
-from cyme.settings import TABLE, kinds, take_join_token
-from cyme.text.invitations import INVITATION_CHARS_MAX, Guest, Invitation, invitation_in
-from cyme.text.urls import urls_in
 
 #: A new branch must have met the cluster within this many seconds of its start.
 MEETING_S = 30.0

@@ -12,6 +12,7 @@ from typing import Any
 import click
 from msgspec import Struct
 
+from cyme.base.text.words import counted
 from cyme.branch.directory import KEYRING_FILE, SECRET_FILE, SETTINGS_FILE
 from cyme.branch.hosting.setup.machine import Machine, wait_for
 from cyme.branch.hosting.setup.process import stop
@@ -23,7 +24,6 @@ from cyme.client.messages import path_of
 from cyme.errors import Conflict, CymeError, SettingsError, StartupError
 from cyme.models.branches import ABSENT
 from cyme.models.status import InstanceState
-from cyme.text.words import counted
 from cyme.values import repr_without
 
 #: The instances have this long to move, and their tasks to end, in seconds.

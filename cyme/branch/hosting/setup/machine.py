@@ -11,6 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cyme.base.text.urls import CLUSTER_SERVER_NAME, authority_of
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.directory import AUTHORITY_FILE, ID_FILE, SECRET_FILE, SETTINGS_FILE
 from cyme.branch.hosting.membership.keys import open_keyring
@@ -19,16 +20,23 @@ from cyme.branch.hosting.setup import systemd_service
 from cyme.branch.hosting.setup.interfaces import Runner
 from cyme.branch.hosting.setup.process import BRANCH_STATE_POLL_S, DetachedProcess, running_branch
 from cyme.branch.registry import SET_UP_DIR, running
+from cyme.branch.settings import (
+    Address,
+    Flags,
+    Loaded,
+    Settings,
+    load,
+    shared_dir,
+    worker_environment,
+)
+from cyme.branch.settings.kinds import CLUSTER_PORT
 from cyme.client.addresses import address_of
 from cyme.client.calls import Calls
 from cyme.client.connections import Connections
 from cyme.client.fleet.toml import value_text
 from cyme.errors import SettingsError, StartupError, StorageUnavailable
 from cyme.hosting.cluster.keyring import Keyring
-from cyme.settings import Address, Flags, Loaded, Settings, load, shared_dir, worker_environment
-from cyme.settings.kinds import CLUSTER_PORT
 from cyme.store.files import replace_file
-from cyme.text.urls import CLUSTER_SERVER_NAME, authority_of
 
 API_PORT = 8443
 

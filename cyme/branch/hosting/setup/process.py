@@ -18,8 +18,8 @@ from cyme.branch.daemon import READY_FLAG
 from cyme.branch.directory import SETTINGS_FILE, BranchDirectory
 from cyme.branch.hosting.setup.interfaces import Runner, branch_program
 from cyme.branch.registry import RunningBranch, lives, running
+from cyme.branch.settings import environment_without_settings
 from cyme.errors import StartupError
-from cyme.settings import environment_without_settings
 
 START_TIMEOUT_S = 300.0
 STOP_TIMEOUT_S = 120.0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from collections.abc import Sequence
 
+from cyme.base.text.invitations import Invitation
 from cyme.branch.hosting.membership.address_file import read_hosts, write_hosts
 from cyme.branch.hosting.membership.lookout import ASKED_MAX
 from cyme.branch.hosting.setup.admission import ask_to_join
@@ -13,7 +14,6 @@ from cyme.branch.hosting.setup.process import stop
 from cyme.client.pinning import fingerprint_of, pinned
 from cyme.errors import SettingsError
 from cyme.hosting.cluster.keyring import Keyring
-from cyme.text.invitations import Invitation
 from cyme.values import replace
 
 

@@ -22,22 +22,22 @@ from typing import Any
 
 import click
 
+from cyme.base.formats.backup_format import BadBackup
+from cyme.base.text.urls import authority_of
+from cyme.base.text.words import counted
 from cyme.branch import directory as names
 from cyme.branch.hosting.backup_contents import COPIED, GATHERED, LEFT_OUT
 from cyme.branch.hosting.setup import commands
 from cyme.branch.hosting.setup.machine import Machine, settings_of, wait_for
 from cyme.branch.hosting.setup.unpacking import Backup, checked_backup, unpack_files, write_records
 from cyme.branch.options import SectionedCommand
+from cyme.branch.settings import load
 from cyme.client.errors import ClientError
 from cyme.client.pinning import pinned
 from cyme.errors import DirectoryLocked, SettingsError, StorageUnavailable
-from cyme.formats.backup_format import BadBackup
 from cyme.hosting.backups.check_file import CheckState, read_state, write_state
 from cyme.models.records import Instance
-from cyme.settings import load
 from cyme.store.files import lock_file, replace_file
-from cyme.text.urls import authority_of
-from cyme.text.words import counted
 
 #: The most addresses at which the command looks for the earlier cluster.
 PROBED_MAX = 16

@@ -24,8 +24,8 @@ from dotenv import dotenv_values
 from cyme.branch.directory import ID_FILE, SETTINGS_FILE
 from cyme.branch.hosting.setup.interfaces import branch_program
 from cyme.branch.registry import SERVICE_HOME, SERVICE_STATE_DIR
+from cyme.branch.settings import TABLE, load
 from cyme.errors import SettingsError, StartupError
-from cyme.settings import TABLE, load
 from cyme.worker_protocol import linux
 
 USER = "cyme"

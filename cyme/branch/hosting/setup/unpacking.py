@@ -15,15 +15,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cyme.branch import directory as names
-from cyme.branch.hosting.backup_contents import COPIED, SavedSettings, records_in
-from cyme.branch.registry import ADMIN_TOKEN_FILE
-from cyme.branch.tokens import TokenFile
-from cyme.errors import ProtocolError, SettingsError
-from cyme.features.audit.file import AUDIT_FILE, AuditFile
-from cyme.features.audit.rules import Entry, Kind, entry_id, gap
-from cyme.features.audit.use_cases import entries_in
-from cyme.formats.backup_format import (
+from cyme.base.formats.backup_format import (
     AUDIT,
     FILES,
     RECORDS,
@@ -32,16 +24,24 @@ from cyme.formats.backup_format import (
     Member,
     read_backup,
 )
-from cyme.formats.compressed import UnpacksTooLarge
+from cyme.base.formats.compressed import UnpacksTooLarge
+from cyme.branch import directory as names
+from cyme.branch.hosting.backup_contents import COPIED, SavedSettings, records_in
+from cyme.branch.registry import ADMIN_TOKEN_FILE
+from cyme.branch.tokens import TokenFile
+from cyme.errors import ProtocolError, SettingsError
 from cyme.hosting.backups.use_cases import ARCHIVES_DIR
 from cyme.models.access import Role
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.records.sync_items import key_of
-from cyme.monitoring.history.volume_store import COPIES_DIR
 from cyme.store.database.store import Database
 from cyme.store.files import flush, replace_file
 from cyme.values import replace
 from cyme.version import __version__
+from cyme.watching.audit.file import AUDIT_FILE, AuditFile
+from cyme.watching.audit.rules import Entry, Kind, entry_id, gap
+from cyme.watching.audit.use_cases import entries_in
+from cyme.watching.history.volume_store import COPIES_DIR
 
 RESTORE_WRITE_TIMEOUT_S = 600.0
 

@@ -15,6 +15,8 @@ from typing import Any
 import click
 import psutil
 
+from cyme.base.runtime.build import build_version
+from cyme.base.text.words import listed
 from cyme.branch.cluster_memory import ClusterMemory
 from cyme.branch.hosting.setup.machine import Machine, wait_for
 from cyme.branch.hosting.setup.process import DetachedProcess, running_branch, stop
@@ -23,8 +25,6 @@ from cyme.client.calls import Calls, object_of
 from cyme.client.messages import Deadline, Request, path_of
 from cyme.errors import CymeError, SettingsError, StartupError
 from cyme.models.branches import ABSENT
-from cyme.runtime.build import build_version
-from cyme.text.words import listed
 
 #: The restarted branch has this many seconds to catch up, unless the user gives another time.
 CATCH_UP_TIMEOUT_S = 120

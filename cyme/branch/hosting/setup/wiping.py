@@ -12,14 +12,14 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
+from cyme.base.text.masking import masked_text, secrets_of
 from cyme.branch import directory as names
 from cyme.client.calls import Calls
 from cyme.hosting.shipping.directories import BundleDirectories
 from cyme.hosting.supervisor.celery_multi.worker_files import given_secrets
 from cyme.interpreter import homes
 from cyme.interpreter.programs import Interpreter
-from cyme.monitoring.history.volume_store import ALL_COPIED_FILE, COPIES_DIR
-from cyme.text.masking import masked_text, secrets_of
+from cyme.watching.history.volume_store import ALL_COPIED_FILE, COPIES_DIR
 
 #: The history has tracebacks.
 _HISTORY = (f"{names.TASKS_FILE}*", COPIES_DIR)

@@ -20,8 +20,8 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
+from cyme.base.runtime.timers import timer_s
 from cyme.models.records import BranchId
-from cyme.runtime.timers import timer_s
 
 SILENCE_S = 3.0
 PROBE_S = 2.0

@@ -7,13 +7,13 @@ its supervisor stops its worker without any decision of this package.
 
 from __future__ import annotations
 
+from cyme.base.runtime.timers import timer_s
 from cyme.hosting.cluster.protocol.actions import NodeAction, Write
 from cyme.hosting.cluster.protocol.cluster_state import ClusterState
 from cyme.hosting.cluster.protocol.migration import Migrations
 from cyme.hosting.cluster.protocol.ownership_policy import OwnershipPolicy, Room, settled
 from cyme.hosting.cluster.protocol.takeover import Takeovers
 from cyme.models.records import Instance
-from cyme.runtime.timers import timer_s
 from cyme.values import replace
 
 #: The period of the search for instances whose home was deleted, in seconds, and the most that are

@@ -26,7 +26,7 @@ import zmq
 from gevent.event import Event
 from msgspec import Struct
 
-from cyme.greenlets.rate_limit import RateLimit
+from cyme.base.greenlets.rate_limit import RateLimit
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ from math import inf
 
 import zmq
 
-from cyme.greenlets.rate_limit import RateLimit
+from cyme.base.greenlets.rate_limit import RateLimit
 from cyme.hosting.cluster.sockets.channel import (
     CONNECT_TIMEOUT_S,
     HANDSHAKE_S,

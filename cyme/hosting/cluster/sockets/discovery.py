@@ -26,7 +26,7 @@ from typing import Any
 import gevent
 from gevent.pool import Group
 
-from cyme.greenlets.rate_limit import RateLimit
+from cyme.base.greenlets.rate_limit import RateLimit
 from cyme.hosting.cluster.sockets.channel import Traffic
 from cyme.hosting.cluster.sockets.curve import Keys
 from cyme.hosting.cluster.sockets.endpoints import ENDPOINT_CHARS_MAX, parsed

@@ -17,9 +17,9 @@ from gevent.pool import Pool
 from gevent.socket import create_connection, getaddrinfo
 from msgspec import Struct
 
+from cyme.base.greenlets.rate_limit import RateLimit
+from cyme.base.text.urls import is_address
 from cyme.errors import AddressUnavailable
-from cyme.greenlets.rate_limit import RateLimit
-from cyme.text.urls import is_address
 
 logger = logging.getLogger(__name__)
 

@@ -11,9 +11,10 @@ import gevent
 import zmq
 from gevent.threadpool import ThreadPool
 
+from cyme.base.greenlets.periodic_task import PeriodicTask
+from cyme.base.greenlets.rate_limit import RateLimit
+from cyme.base.text.urls import is_loopback
 from cyme.errors import AddressUnavailable
-from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.greenlets.rate_limit import RateLimit
 from cyme.hosting.cluster.interfaces import Inlet
 from cyme.hosting.cluster.sockets.channel import (
     FRAMES_MAX,
@@ -38,7 +39,6 @@ from cyme.hosting.cluster.sockets.endpoints import (
     parsed,
 )
 from cyme.hosting.cluster.sockets.multicast import Multicast
-from cyme.text.urls import is_loopback
 
 logger = logging.getLogger(__name__)
 

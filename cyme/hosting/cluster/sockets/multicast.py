@@ -11,8 +11,8 @@ import psutil
 from gevent import socket as green
 from msgspec import Struct
 
+from cyme.base.text.urls import is_loopback
 from cyme.hosting.cluster.sockets.endpoints import EVERYWHERE
-from cyme.text.urls import is_loopback
 from cyme.worker_protocol import linux
 
 #: Groups in the organization-local range (RFC 2365) and the link-local range (RFC 4291).

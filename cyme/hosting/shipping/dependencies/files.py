@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from cyme.base.text.decoding import decoded
 from cyme.hosting.shipping.programs import BuildFailed
-from cyme.text.decoding import decoded
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from cyme.base.text.stages import Stage, stage_of
 from cyme.hosting.shipping.dependencies import pyproject, requirements, uv
 from cyme.hosting.shipping.dependencies.files import (
     at,
@@ -19,7 +20,6 @@ from cyme.hosting.shipping.dependencies.files import (
     well_formed,
 )
 from cyme.hosting.shipping.programs import BuildFailed
-from cyme.text.stages import Stage, stage_of
 
 LOCKS = ("uv.lock", "pylock.toml", "poetry.lock", "pdm.lock", "Pipfile.lock")
 #: In one directory, the first of these files counts.

@@ -9,12 +9,12 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from cyme.base.text import dockerfiles
+from cyme.base.text.stages import Stage, stage_of
+from cyme.base.text.words import listed
 from cyme.hosting.shipping.dependencies.files import text_of
 from cyme.hosting.shipping.dependencies.pythons import OVERRIDE, minor_of
 from cyme.hosting.shipping.programs import BuildFailed
-from cyme.text import dockerfiles
-from cyme.text.stages import Stage, stage_of
-from cyme.text.words import listed
 
 _BYTES_MAX: Final = 128 * 1024
 

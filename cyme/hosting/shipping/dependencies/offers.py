@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 
+from cyme.base.text.import_errors import missing_module
+from cyme.base.text.words import listed
 from cyme.hosting.shipping.dependencies.graph import closure
 from cyme.hosting.shipping.dependencies.syntax import normal
 from cyme.hosting.shipping.dependencies.values import Dependencies, Selection
 from cyme.hosting.shipping.programs import BuildFailed
 from cyme.models.parameters.schemes import SAFE_BROKER_SCHEMES
-from cyme.text.import_errors import missing_module
-from cyme.text.words import listed
 
 #: Well-known modules whose name is no part of their package's name.
 _PACKAGES = {

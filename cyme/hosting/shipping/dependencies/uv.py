@@ -10,12 +10,12 @@ from importlib import metadata
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
+from cyme.base.text.words import listed
 from cyme.hosting.shipping.dependencies import pdm, pins, pyproject
 from cyme.hosting.shipping.dependencies.files import Table, at, project_in, table_of, well_formed
 from cyme.hosting.shipping.dependencies.graph import Need, closure
 from cyme.hosting.shipping.dependencies.syntax import applies, normal, parsed, range_of, ranges_of
 from cyme.hosting.shipping.dependencies.values import Dependencies, Format, Selection
-from cyme.text.words import listed
 from cyme.values import replace
 
 _DIRECT = frozenset({"git", "url", "path", "directory", "editable", "virtual"})

@@ -11,7 +11,7 @@ from functools import partial
 from gevent.pool import Pool
 from msgspec import Struct
 
-from cyme.application.released import in_revision, wanted_spec
+from cyme.controller.application.released import in_revision, wanted_spec
 from cyme.controller.applications import Applications
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, CymeError, NotFound, Overloaded, WorkerStartFailed

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import Conflict, InvalidRequest, NotFound, OwnerUnreachable
-from cyme.features.releases.rules.keeping import could_run
 from cyme.hosting.shipping.invocations import Invocation
 from cyme.hosting.shipping.one_off.run import CommandOutput
 from cyme.hosting.shipping.one_off.runner import CommandRunner
@@ -15,6 +14,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
 from cyme.models.requests.commands import CommandRequest, branch_of
 from cyme.peers.peers import ABSENT_RETRY_AFTER_S
+from cyme.watching.releases.rules.keeping import could_run
 
 _ACTION = "run a command"
 

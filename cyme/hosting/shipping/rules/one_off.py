@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 
+from cyme.base.text.masking import masked_text
 from cyme.errors import Conflict
 from cyme.models.records import WorkerSpec
-from cyme.text.masking import masked_text
 
 #: A program, its script or module, and a command of Django. Zero bytes end the words.
 _NAME = re.compile(

@@ -17,7 +17,8 @@ from gevent import socket
 from gevent.event import AsyncResult, Event
 from msgspec import Struct
 
-from cyme.application.environment import MARKER, command_line
+from cyme.base.text.masking import masked_text, secrets_of
+from cyme.controller.application.environment import MARKER, command_line
 from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, HEAD_START, RESERVE, TITLE_BYTES_MAX
 from cyme.interpreter.children import Child, output_file
@@ -25,7 +26,6 @@ from cyme.interpreter.programs import ForkedSender, Interpreter, Program
 from cyme.models.application import ApplicationSource
 from cyme.models.pools import PATCHING_POOLS
 from cyme.models.workers import Launch
-from cyme.text.masking import masked_text, secrets_of
 from cyme.values import replace
 from cyme.worker_protocol import linux
 from cyme.worker_protocol.other_user import HOME_VARIABLE

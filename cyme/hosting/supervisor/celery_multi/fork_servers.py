@@ -21,7 +21,7 @@ from pathlib import Path
 
 from gevent.pool import Group
 
-from cyme.application.environment import command_line
+from cyme.controller.application.environment import command_line
 from cyme.hosting.supervisor.celery_multi.fork_server import (
     OWN_VARIABLES,
     Fork,

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from cyme.application.environment import MARKER
+from cyme.controller.application.environment import MARKER
 from cyme.hosting.supervisor.celery_multi.processes import Processes
 from cyme.hosting.supervisor.celery_multi.worker_files import (
     PID_FILE,

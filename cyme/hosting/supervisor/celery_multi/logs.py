@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice, product
 from pathlib import Path
 
-from cyme.greenlets.threads import in_thread
+from cyme.base.greenlets.threads import in_thread
 from cyme.hosting.supervisor.celery_multi.log_patterns import marking
 from cyme.hosting.supervisor.celery_multi.log_rotation import rotated
 from cyme.hosting.supervisor.celery_multi.log_since import (
@@ -69,7 +69,7 @@ _ESCAPES = {
 
 
 class WorkerLogFiles:
-    """``cyme.application.interfaces.WorkerLogs`` over the directories of the instances.
+    """``cyme.controller.application.interfaces.WorkerLogs`` over the directories of the instances.
 
     Args:
         env: The environment of the program that searches for a pattern.

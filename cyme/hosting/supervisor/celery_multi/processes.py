@@ -22,7 +22,7 @@ import psutil
 from gevent.lock import BoundedSemaphore
 from msgspec import Struct
 
-from cyme.greenlets.threads import in_thread
+from cyme.base.greenlets.threads import in_thread
 from cyme.hosting.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
 from cyme.models.workers import Process, ProcessState
 from cyme.worker_protocol import linux, system

@@ -1,4 +1,4 @@
-"""Where a process is in its code: ``cyme.application.interfaces.ReadStacks``, by py-spy.
+"""Where a process is in its code: ``cyme.controller.application.interfaces.ReadStacks``, by py-spy.
 
 It reads the memory of the process from outside and runs nothing in it. A signal would not do:
 Celery fails the task of a pool's process that gets one.

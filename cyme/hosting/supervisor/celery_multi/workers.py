@@ -27,10 +27,11 @@ from pathlib import Path
 
 from gevent.lock import BoundedSemaphore
 
-from cyme.application.environment import MARKER, command_line
-from cyme.application.locations import resolved_launch
+from cyme.base.greenlets.threads import in_thread
+from cyme.base.text.masking import secrets_of
+from cyme.controller.application.environment import MARKER, command_line
+from cyme.controller.application.locations import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
-from cyme.greenlets.threads import in_thread
 from cyme.hosting.supervisor.celery_multi.fork_server import Fork, NotForked
 from cyme.hosting.supervisor.celery_multi.fork_servers import ForkServers
 from cyme.hosting.supervisor.celery_multi.known_workers import KnownWorkers, Worker
@@ -62,7 +63,6 @@ from cyme.models.application import ApplicationSource
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
 from cyme.store.shared_files import share
-from cyme.text.masking import secrets_of
 from cyme.worker_protocol.other_user import HOME_VARIABLE, SHARED_VARIABLES
 
 logger = logging.getLogger(__name__)

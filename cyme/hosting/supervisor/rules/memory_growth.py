@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import NamedTuple
 
-from cyme.text.sizes import rounded_size
+from cyme.base.text.sizes import rounded_size
 
 FLOOR_PERIOD_S = 300.0
 

@@ -24,6 +24,7 @@ from collections.abc import Mapping
 from math import inf
 from zlib import crc32
 
+from cyme.base.text.sizes import rounded_size, size_text
 from cyme.hosting.supervisor.rules.memory_growth import keeper_of
 from cyme.hosting.supervisor.rules.state import (
     CLEAN,
@@ -37,7 +38,6 @@ from cyme.hosting.supervisor.rules.state import (
     Situation,
 )
 from cyme.models.status import InstanceState
-from cyme.text.sizes import rounded_size, size_text
 from cyme.values import replace
 
 #: A temporary error may be retried a thousand times, and that many doublings overflow a float.

@@ -290,7 +290,7 @@ WorkerAction = ProcessAction | Command
 
 
 class PendingEvent(Struct, frozen=True):
-    """An event to record: its kind, as in ``cyme.events``, and the reason."""
+    """An event to record: its kind, as in ``cyme.store.journal``, and the reason."""
 
     kind: str
     reason: str

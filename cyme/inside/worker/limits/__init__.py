@@ -71,6 +71,6 @@ Why no task stays in a line when the last worker stops (``departure``):
    resume, the next worker calls them, or a branch gives them back.
 
 A worker that is killed gives nothing back, and one that has lost power is a server until its
-session ends. A branch then gives its lines back (``cyme.features.limits.upkeep``). Without one,
+session ends. A branch then gives its lines back (``cyme.watching.limits.upkeep``). Without one,
 they stay until another worker with the limit has found them.
 """

@@ -1,6 +1,6 @@
 """Answers ``GET /alive`` and ``GET /ready``.
 
-It may run as a process beside each worker, whose memory ``http.server`` would double.
+It may run as a process beside each worker, whose memory ``api.http.server`` would double.
 """
 
 from __future__ import annotations

@@ -5,17 +5,17 @@ from contextlib import nullcontext
 
 import pytest
 
+from cyme.base.text.invitations import Guest, Invitation
 from cyme.branch.directory import SECRET_FILE
 from cyme.branch.hosting.setup import admission, commands, rejoining
 from cyme.branch.hosting.setup.admission import Admission, ask_to_join
 from cyme.branch.hosting.setup.machine import Machine
+from cyme.branch.settings import Settings
 from cyme.client.addresses import address_of
 from cyme.client.calls import Calls
 from cyme.client.pinning import Pinned
 from cyme.errors import StartupError
 from cyme.hosting.cluster.authority import Authority
-from cyme.settings import Settings
-from cyme.text.invitations import Guest, Invitation
 from tests.client.scripts import Script
 
 SECRET = b"n" * 43

@@ -5,7 +5,7 @@ import gevent
 import pytest
 import zmq
 
-from cyme.greenlets.gather import AT_ONCE
+from cyme.base.greenlets.gather import AT_ONCE
 from cyme.hosting.cluster.sockets import dealers
 from cyme.hosting.cluster.sockets.curve import Keys
 from tests.hosting.cluster.sockets.ground import SECRET, free_ports

@@ -9,6 +9,7 @@ import gevent
 import psutil
 import pytest
 
+from cyme.base.text.urls import is_address
 from cyme.hosting.cluster.sockets import discovery, multicast
 from cyme.hosting.cluster.sockets.channel import Traffic
 from cyme.hosting.cluster.sockets.curve import Keys
@@ -21,7 +22,6 @@ from cyme.hosting.cluster.sockets.multicast import (
     Multicast,
     interfaces,
 )
-from cyme.text.urls import is_address
 from tests import servers
 from tests.hosting.cluster.sockets.ground import SECRET
 from tests.waiting import eventually

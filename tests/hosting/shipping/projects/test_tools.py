@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cyme.formats.archives import GIT_ARCHIVAL
+from cyme.base.formats.archives import GIT_ARCHIVAL
 from cyme.hosting.shipping import uv_variables
 from cyme.hosting.shipping.dependencies.files import NotUnderstood
 from cyme.hosting.shipping.dependencies.values import Dependencies, Format, Selection

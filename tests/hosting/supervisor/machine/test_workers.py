@@ -3,7 +3,7 @@
 import pytest
 from gevent.event import AsyncResult
 
-from cyme.application.environment import MARKER
+from cyme.controller.application.environment import MARKER
 from cyme.errors import WorkerStartFailed
 from cyme.hosting.supervisor.celery_multi import known_workers, workers
 from cyme.hosting.supervisor.celery_multi.fork_server import NotForked

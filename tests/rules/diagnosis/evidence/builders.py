@@ -1,15 +1,15 @@
 """Builds the input of single rules, for the tests of which evidence each of them takes."""
 
-from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.findings import Finding
-from cyme.features.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
-from cyme.features.diagnosis.rules.rule import statements
 from cyme.models.running_workers import Presence, RunningWorker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.outcomes import NameOutcomes
-from cyme.monitoring.seen_task import SeenTask
 from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules.case import Case
+from cyme.watching.diagnosis.rules.findings import Finding
+from cyme.watching.diagnosis.rules.inputs import NameFacts, QueueFacts, QueueProgress
+from cyme.watching.diagnosis.rules.rule import statements
+from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import NOW, facts, worker
 
 STOPPED = InstanceState.STOPPED

@@ -2,14 +2,14 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import workflows
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis
-from cyme.features.diagnosis.rules.inputs import DueStep
-from cyme.features.diagnosis.rules.open_findings import OpenFindings
-from cyme.features.diagnosis.rules.open_workflows import OpenWorkflows
 from cyme.models.task_events import Follower
-from cyme.monitoring.recent_tasks import RecentTasks
 from cyme.values import replace
+from cyme.watching.diagnosis.rules import workflows
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis
+from cyme.watching.diagnosis.rules.inputs import DueStep
+from cyme.watching.diagnosis.rules.open_findings import OpenFindings
+from cyme.watching.diagnosis.rules.open_workflows import OpenWorkflows
+from cyme.watching.ledger.recent_tasks import RecentTasks
 from tests.rules.diagnosis.builders import NOW, active, counted, facts, reserved, unrun, worker
 from tests.rules.diagnosis.evidence.builders import finding, stopped_worker
 

@@ -3,7 +3,10 @@
 import pytest
 
 from cyme.errors import FailureKind
-from cyme.features.diagnosis.rules import (
+from cyme.models.broker import REDIS
+from cyme.models.limits import TaskLimit
+from cyme.models.status import InstanceState
+from cyme.watching.diagnosis.rules import (
     additions,
     brokers,
     consuming,
@@ -13,14 +16,11 @@ from cyme.features.diagnosis.rules import (
     slots,
     unmanaged,
 )
-from cyme.features.diagnosis.rules.case import more_slots
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.remedies import RemedyAction
-from cyme.features.diagnosis.rules.work.stranded import tasks_stranded
-from cyme.models.broker import REDIS
-from cyme.models.limits import TaskLimit
-from cyme.models.status import InstanceState
+from cyme.watching.diagnosis.rules.case import more_slots
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.remedies import RemedyAction
+from cyme.watching.diagnosis.rules.work.stranded import tasks_stranded
 from tests.rules.diagnosis.builders import (
     NOW,
     active,

@@ -4,24 +4,24 @@ from math import log
 
 import pytest
 
-from cyme.features.diagnosis.rules import deviations, doubled_runs, not_run, timed
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import (
+from cyme.models.limits import TaskLimit
+from cyme.models.running_workers import Presence
+from cyme.models.task_events import Follower
+from cyme.values import replace
+from cyme.watching.accounts.samples import Sides
+from cyme.watching.diagnosis.rules import deviations, doubled_runs, not_run, timed
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import (
     DoubledSchedule,
     FreshFailures,
     LeftTask,
     Rollout,
     RunsOnWorker,
 )
-from cyme.features.diagnosis.rules.remedies import RemedyAction
-from cyme.features.diagnosis.rules.work import policies
-from cyme.models.limits import TaskLimit
-from cyme.models.running_workers import Presence
-from cyme.models.task_events import Follower
-from cyme.monitoring.accounts.samples import Sides
-from cyme.monitoring.baselines import Baseline, Tally
-from cyme.monitoring.outcomes import FAILED, RETURN_S
-from cyme.values import replace
+from cyme.watching.diagnosis.rules.remedies import RemedyAction
+from cyme.watching.diagnosis.rules.work import policies
+from cyme.watching.ledger.baselines import Baseline, Tally
+from cyme.watching.ledger.outcomes import FAILED, RETURN_S
 from tests.rules.diagnosis import test_lost_work as lost
 from tests.rules.diagnosis.builders import (
     NOW,

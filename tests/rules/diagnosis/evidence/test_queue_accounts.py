@@ -2,12 +2,12 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import accounts, piles, seen
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import Pile, RunsOnWorker
-from cyme.features.diagnosis.rules.rule import Doubt, Note
 from cyme.models.inspection import RedisInfo
 from cyme.values import replace
+from cyme.watching.diagnosis.rules import accounts, piles, seen
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import Pile, RunsOnWorker
+from cyme.watching.diagnosis.rules.rule import Doubt, Note
 from tests.rules.diagnosis.builders import NOW, active, counted, facts, looks, reserved, worker
 from tests.rules.diagnosis.evidence.builders import (
     case,

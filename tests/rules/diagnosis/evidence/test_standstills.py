@@ -2,21 +2,21 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import cluster, limits, machines, silence
-from cyme.features.diagnosis.rules.diagnose import diagnose
-from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
-from cyme.features.diagnosis.rules.inputs import LeftTask
-from cyme.features.diagnosis.rules.limits import Rise
-from cyme.features.diagnosis.rules.progress import fruitless, progress_of_queues, stalled_limits
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.rule import Doubt
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.inspection import StrayQueue
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
-from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.reconciliation.worker import Shortfall
 from cyme.values import replace
+from cyme.watching.diagnosis.rules import cluster, limits, machines, silence
+from cyme.watching.diagnosis.rules.diagnose import diagnose
+from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.watching.diagnosis.rules.inputs import LeftTask
+from cyme.watching.diagnosis.rules.limits import Rise
+from cyme.watching.diagnosis.rules.progress import fruitless, progress_of_queues, stalled_limits
+from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.watching.diagnosis.rules.rule import Doubt
+from cyme.watching.history.missing_periods import Reason, Span
+from cyme.watching.ledger.reconciliation.worker import Shortfall
 from tests.rules.diagnosis.builders import (
     NOW,
     active,

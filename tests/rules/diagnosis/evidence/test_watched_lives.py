@@ -2,12 +2,18 @@
 
 import pytest
 
-from cyme.features.diagnosis.rules import unreported
-from cyme.features.diagnosis.rules.case import Case
-from cyme.features.diagnosis.rules.findings import Cause
-from cyme.features.diagnosis.rules.inputs import LeftTask, NameFacts, QueueProgress
-from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
-from cyme.features.diagnosis.rules.watched import (
+from cyme.models.inspection import WorkerAnswer
+from cyme.models.running_workers import Deliveries, Life, Presence
+from cyme.models.status import InstanceState
+from cyme.models.task_events import TaskEventKind
+from cyme.values import replace
+from cyme.watching.attempts.seen_task import SeenTask
+from cyme.watching.diagnosis.rules import unreported
+from cyme.watching.diagnosis.rules.case import Case
+from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.inputs import LeftTask, NameFacts, QueueProgress
+from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.watching.diagnosis.rules.watched import (
     Signs,
     most_doubtful_first,
     names_of_several,
@@ -15,16 +21,10 @@ from cyme.features.diagnosis.rules.watched import (
     tasks_left_behind,
     watched_workers,
 )
-from cyme.features.diagnosis.rules.watched_advice import for_watched
-from cyme.models.inspection import WorkerAnswer
-from cyme.models.running_workers import Deliveries, Life, Presence
-from cyme.models.status import InstanceState
-from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.missing_periods import Reason, Span
-from cyme.monitoring.outcomes import NameOutcomes
-from cyme.monitoring.seen_task import SeenTask
-from cyme.monitoring.seen_workers import WorkerSeen
-from cyme.values import replace
+from cyme.watching.diagnosis.rules.watched_advice import for_watched
+from cyme.watching.history.missing_periods import Reason, Span
+from cyme.watching.ledger.outcomes import NameOutcomes
+from cyme.watching.ledger.seen_workers import WorkerSeen
 from cyme.worker_protocol.additions import ADDITIONS
 from tests.rules.diagnosis.builders import (
     NOW,

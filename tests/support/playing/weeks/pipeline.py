@@ -15,7 +15,7 @@ from gevent.pool import Group
 from cyme.cli.releases import has_nothing_to_judge
 from cyme.client.replies.releases import VerdictInfo
 from cyme.models.access import Caller, Role
-from cyme.monitoring.listing.filters import LIMIT_MAX, TaskFilter
+from cyme.watching.listing.filters import LIMIT_MAX, TaskFilter
 from tests.support.days.weeks import WARM_UP_S, WORKLOADS, Flaw, Rollout, Strategy, Week
 from tests.support.playing.branch import REQUEST_S, Branch, running
 from tests.support.playing.virtual_time import VirtualClock, virtual_time
@@ -29,10 +29,10 @@ WATCHES = 2
 #: Periodic work costs far more than the workers do. So the watches judge as rarely as they do for a
 #: large fleet, and write their history less often.
 _PERIODS_S = {
-    "cyme.features.releases.attached.loop.NOTICE_PERIOD_S": 5.0,
-    "cyme.features.releases.attached.use_cases.VERDICT_POLL_S": 5.0,
-    "cyme.features.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
-    "cyme.monitoring.history.history.WRITE_PERIOD_S": 10.0,
+    "cyme.watching.releases.attached.loop.NOTICE_PERIOD_S": 5.0,
+    "cyme.watching.releases.attached.use_cases.VERDICT_POLL_S": 5.0,
+    "cyme.watching.releases.inquiries.INQUIRY_PERIOD_S": 20.0,
+    "cyme.watching.history.history.WRITE_PERIOD_S": 10.0,
 }
 
 _AS_FLEET_FILE: dict[str, Any] = {"caller": Caller(Role.ADMIN, "--apply"), "timeout_s": REQUEST_S}

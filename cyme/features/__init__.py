@@ -1,1 +1,0 @@
-"""One folder for each feature that observes or steers tasks, queues and workers."""

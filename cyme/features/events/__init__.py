@@ -1,1 +1,0 @@
-"""Lists and follows the events of the whole cluster."""

@@ -1,1 +1,0 @@
-"""Reports which tasks are slow or large, and since when."""

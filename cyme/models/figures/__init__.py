@@ -1,0 +1,1 @@
+"""The figures of branches, instances, queues and tasks."""

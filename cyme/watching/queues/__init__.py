@@ -1,0 +1,1 @@
+"""Polls the depths of queues, and estimates their rates and waiting times."""

@@ -1,1 +1,0 @@
-from tests.features.shop import made_shop  # noqa: F401 - the fixture "shop"
