@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks.day.account import Account, Answer, Claim, Snapshot
+from benchmarks.day.account import Account, Answer, Claim, Conclusion
 from benchmarks.day.comparison import judge
 from benchmarks.day.ledger import Incident, Ledger
 from benchmarks.day.side import Outcome
@@ -14,7 +14,7 @@ TASK = "t-0-0"
 SENT = ("sent",)
 STARTED = (*SENT, "received", "started")
 ENDED = (*STARTED, "ended")
-NAMED = Snapshot(20, TASK, "LOST", "")
+NAMED = Conclusion(20, TASK, "LOST", "")
 
 
 def wrong(steps, state, *, kept="", fault=FaultKind.WORKER_KILL, **told):
@@ -45,7 +45,7 @@ def test_the_ledger_decides_which_states_are_true(steps, kept, true_states):
 
 
 def test_a_conclusion_is_false_although_a_later_event_has_replaced_it():
-    early = Snapshot(3.5, TASK, "UNKNOWN", "")
+    early = Conclusion(3.5, TASK, "UNKNOWN", "")
     assert wrong(ENDED, "SUCCESS", conclusions=[early]) == ["UNKNOWN while it ran or waited"]
     assert wrong(ENDED, "SUCCESS", conclusions=[early._replace(at=5)]) == []
     assert wrong(ENDED, "SUCCESS", conclusions=[NAMED]) == ["once LOST, and not lost"]
