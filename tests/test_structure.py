@@ -25,12 +25,19 @@ def test_no_folder_has_too_many_files():
     assert not [folder for folder, count in counts.items() if count > FILES_IN_A_FOLDER_MAX]
 
 
-def test_the_modules_of_use_cases_and_of_the_command_import_each_other_in_no_circle():
+def test_no_import_is_circular():
     graph = grimp.build_graph("cyme", cache_dir=None)
-    packages = ("cyme.cli", "cyme.controller", "cyme.watching", "cyme.hosting", "cyme.peers")
-    modules = [each for package in packages for each in graph.find_descendants(package)]
-    imports = {each: graph.find_modules_directly_imported_by(each) for each in modules}
-    assert set(modules) <= set(TopologicalSorter(imports).static_order())
+    imports = {each: graph.find_modules_directly_imported_by(each) for each in graph.modules}
+    TopologicalSorter(imports).prepare()
+
+
+def test_no_import_of_the_page_is_circular():
+    imports = {}
+    for script in (ROOT / "cyme/admin/js").rglob("*.js"):
+        names = re.findall(r'(?m)^(?:import|export)[^;]*? from "(\.[^"]+)"', script.read_text())
+        imports[script] = {(script.parent / each).resolve() for each in names}
+    assert any(imports.values())
+    TopologicalSorter(imports).prepare()
 
 
 def test_only_the_adapters_know_a_broker_by_name():

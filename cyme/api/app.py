@@ -56,7 +56,8 @@ from cyme.api.limits import LimitsResource
 from cyme.api.login import LoginResource
 from cyme.api.logs import LogsResource
 from cyme.api.metering.collector import MetricsCollector
-from cyme.api.metrics import Meter, MetricsResource
+from cyme.api.metering.meter import Meter
+from cyme.api.metrics import MetricsResource
 from cyme.api.mutes import MutesResource
 from cyme.api.openapi import DescriptionResource
 from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route, routes_of

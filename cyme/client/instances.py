@@ -112,7 +112,7 @@ class Instance(RunsWorkers):
     @property
     def consumers(self) -> Consumers:
         """The queues that the instance consumes from; supports ``add`` and ``delete``."""
-        return Consumers(self._calls, self)
+        return Consumers(self._calls, self.app, self.name)
 
     @property
     def app(self) -> str:

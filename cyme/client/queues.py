@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
+from typing import Any, Self, TypedDict, Unpack
 
 from cyme.client.arguments import UrlOptions
 from cyme.client.calls import Calls
@@ -16,9 +16,6 @@ from cyme.client.replies.health import QueueVitalsInfo
 from cyme.client.replies.workers import OkInfo
 from cyme.client.sections import Section
 from cyme.client.tasks import Task, queue_url
-
-if TYPE_CHECKING:
-    from cyme.client.instances import Instance
 
 
 class QueueChanges(TypedDict, total=False):
@@ -157,8 +154,9 @@ class Consumers(Section[Queue]):
 
     model = Queue
 
-    def __init__(self, calls: Calls, instance: Instance) -> None:
-        super().__init__(calls, (instance.app, "instances", instance.name, "queues"))
+    def __init__(self, calls: Calls, app: str, instance: str) -> None:
+        super().__init__(calls, (app, "instances", instance, "queues"))
+        self._app = app
         self._instance = instance
 
     def values(self) -> list[Queue]:
@@ -166,7 +164,7 @@ class Consumers(Section[Queue]):
         names = self.all_names()
         if not names:
             return []
-        declared = Queues(self._calls, (self._instance.app, "queues"))
+        declared = Queues(self._calls, (self._app, "queues"))
         by_name = {queue.name: queue for queue in declared.all()}
         queues = []
         for name in names:
@@ -184,7 +182,7 @@ class Consumers(Section[Queue]):
 
     def _path_to(self, name: str, members: Mapping[str, Any]) -> tuple[str, ...]:
         del members
-        return (self._instance.app, "queues", name)
+        return (self._app, "queues", name)
 
     def __repr__(self) -> str:
-        return f"<Consumers: {self._instance.name}>"
+        return f"<Consumers: {self._instance}>"

@@ -10,7 +10,7 @@ from cyme.inside.worker.limits import departure
 from cyme.inside.worker.limits.limiter import Limiter
 from cyme.inside.worker.limits.lines import Lines
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
-from cyme.worker_protocol.limits.session import LimitSession
+from cyme.worker_protocol.limits.session import Session
 from tests.doubles import double
 
 ONE = Limit("shop", "pay", at_once=1)
@@ -32,7 +32,7 @@ def test_no_step_begins_after_the_time_is_over(
         return double(threading.Thread, join=lambda _timeout: target())
 
     left = iter(answers)
-    session = double(LimitSession, is_served=lambda _: False)
+    session = double(Session, is_served=lambda _: False)
     session.lines.return_value = LINES
     getattr(session, slow_step).side_effect = answer_slowly
     monkeypatch.setattr(departure, "time", clock)

@@ -14,9 +14,9 @@ from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import (
     UNDER_WAY_S_MAX,
     Call,
-    LimitSession,
     NotParked,
     Outcome,
+    Session,
     Waiter,
 )
 from tests.doubles import double, recorder, stub
@@ -42,7 +42,7 @@ def fate(waiter):
 
 @pytest.fixture
 def session():
-    session = double(LimitSession)
+    session = double(Session)
     session.store.side_effect = lambda waiters: [True] * len(waiters)
     session.survey.return_value = []
     session.must_yield = lambda _waiter, is_full: is_full

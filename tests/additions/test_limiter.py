@@ -13,14 +13,14 @@ from kombu import Connection, Exchange, Message, Queue
 from cyme.inside.worker.limits import departure, limiter, lines, permits, turns
 from cyme.inside.worker.slots import FullPrefetch
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
-from cyme.worker_protocol.limits.session import Call, LimitSession, NotParked, Outcome
+from cyme.worker_protocol.limits.session import Call, NotParked, Outcome, Session
 from tests.doubles import double, recorder, stub
 
 ONE = Limit("shop", "pay", at_once=1)
 
 
 class Broker:
-    """A ``LimitSession`` with one line.
+    """A ``Session`` with one line.
 
     Attributes:
         permits: The keys of the permits in use, by their handles.
@@ -32,7 +32,7 @@ class Broker:
         self.channel, self.permits, self.line, self.called = channel, {}, [], set()
         self.others = []
         self.is_full = False
-        self.keep_alive = double(LimitSession).keep_alive
+        self.keep_alive = double(Session).keep_alive
         self.served, self.is_served_by_others, self.has_alarm = set(), False, False
 
     def acquire(self, limit, key, spare=None):

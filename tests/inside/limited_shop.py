@@ -11,7 +11,7 @@ import pytest
 from celery import Celery
 
 from cyme.worker_protocol.limits.definitions import Limit
-from cyme.worker_protocol.limits.session import session_on
+from cyme.worker_protocol.limits.opening import session_on
 from tests.brokers.tasks.ground import unique
 from tests.house.checkout import ROOT
 from tests.inside.test_slots import PYTHON

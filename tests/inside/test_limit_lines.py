@@ -11,8 +11,8 @@ from kombu.utils.json import dumps
 
 from cyme.worker_protocol.limits.amqp import AmqpSession
 from cyme.worker_protocol.limits.definitions import SHARED, Line
+from cyme.worker_protocol.limits.opening import session_on
 from cyme.worker_protocol.limits.redis import list_of
-from cyme.worker_protocol.limits.session import session_on
 from tests import own_servers, servers
 from tests.inside.limited_shop import opened
 from tests.system.marks import BROKERS

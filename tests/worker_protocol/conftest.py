@@ -6,7 +6,7 @@ import pytest
 from kombu import Connection
 
 from cyme.worker_protocol.limits import amqp, amqp_lines, redis_repair, unserved, usage
-from cyme.worker_protocol.limits.session import session_on
+from cyme.worker_protocol.limits.opening import session_on
 from cyme.worker_protocol.stored_rules import amqp as amqp_rules
 from cyme.worker_protocol.stored_rules import redis as redis_rules
 from tests.adapters.conftest import any_rabbitmq, rabbitmq, real_rabbitmq, virtual_host

@@ -9,7 +9,8 @@ from kombu.transport import pyamqp
 
 from cyme.worker_protocol.limits import amqp, amqp_lines, unserved
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, servers_of
-from cyme.worker_protocol.limits.session import Call, NotParked, Outcome, Waiter, session_on
+from cyme.worker_protocol.limits.opening import session_on
+from cyme.worker_protocol.limits.session import Call, NotParked, Outcome, Waiter
 from cyme.worker_protocol.limits.usage import usage_of
 from cyme.worker_protocol.queue_arguments import CLASSIC
 from tests.adapters.client import imitated

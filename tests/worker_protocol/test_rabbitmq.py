@@ -9,7 +9,8 @@ from amqp.exceptions import NotFound, PreconditionFailed
 from kombu import Exchange
 
 from cyme.worker_protocol.rabbitmq import differences, is_quorum, version_of
-from cyme.worker_protocol.stored_rules.store import NOTIFICATIONS, store_on
+from cyme.worker_protocol.stored_rules.opening import store_on
+from cyme.worker_protocol.stored_rules.store import NOTIFICATIONS
 from tests.adapters.client import imitated
 from tests.adapters.rabbitmq import QUORUM
 from tests.doubles import double

@@ -13,7 +13,8 @@ from kombu.transport.redis import Channel
 from cyme.worker_protocol.limits import redis as permits
 from cyme.worker_protocol.limits import redis_lines, redis_repair
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line
-from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
+from cyme.worker_protocol.limits.opening import session_on
+from cyme.worker_protocol.limits.session import Outcome, Waiter
 from cyme.worker_protocol.sessions import scripts
 from cyme.worker_protocol.sessions.identity import Identity, Session
 from cyme.worker_protocol.sessions.returns import DEATHS_MAX, ENDED, RETURNED, SILENT
@@ -21,7 +22,7 @@ from cyme.worker_protocol.sessions.store import SessionStore
 from cyme.worker_protocol.storage import budget
 from cyme.worker_protocol.storage.store import Storage
 from cyme.worker_protocol.stored_rules import redis as rules
-from cyme.worker_protocol.stored_rules.store import store_on
+from cyme.worker_protocol.stored_rules.opening import store_on
 from tests.doubles import double
 
 ONE = Limit("shop", "pay", at_once=1)

@@ -16,8 +16,8 @@ from typing import Final
 
 from cyme.api.auth import Authenticator
 from cyme.api.metering.exposition import Family, Row
+from cyme.api.metering.meter import Meter
 from cyme.api.metering.table import METRICS, OTHER
-from cyme.api.metrics import Meter
 from cyme.api.service.service import Service
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.base.greenlets.cooperation import cooperatively

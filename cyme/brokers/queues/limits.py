@@ -23,7 +23,7 @@ from cyme.models.records import Broker
 
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
 from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
-from cyme.worker_protocol.limits.session import LimitSession, NotParked
+from cyme.worker_protocol.limits.session import NotParked, Session
 from cyme.worker_protocol.limits.unserved import give_back
 from cyme.worker_protocol.limits.usage import (
     keep_line,
@@ -133,7 +133,7 @@ def _asking(broker: Broker, timeout_s: float) -> Iterator[None]:
             ) from exc
 
 
-def _session(connection: Any) -> LimitSession:
+def _session(connection: Any) -> Session:
     connect(connection)
     return reading_session(connection)
 

@@ -12,7 +12,8 @@ from cyme.models.records import Broker
 
 # ``store_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
 from cyme.worker_protocol.stored_rules import amqp, redis  # noqa: F401
-from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore, store_on
+from cyme.worker_protocol.stored_rules.opening import store_on
+from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore
 
 
 @contextmanager

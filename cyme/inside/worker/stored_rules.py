@@ -41,7 +41,8 @@ from cyme.worker_protocol.stored_rules.documents import (
     pauses_document,
     unpacked,
 )
-from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore, store_on
+from cyme.worker_protocol.stored_rules.opening import store_on
+from cyme.worker_protocol.stored_rules.store import READER_HEARTBEAT_S, RuleStore
 
 logger = logging.getLogger(__name__)
 

@@ -75,7 +75,7 @@ BATCH_BYTES_MAX = 1024 * 1024
 
 
 class AmqpLines(AmqpSession):
-    """The ``LimitSession`` port."""
+    """The ``Session`` port."""
 
     def __init__(self, connection: Any, publishing: Any = None) -> None:
         super().__init__(connection, publishing)

@@ -37,7 +37,7 @@ from amqp.exceptions import ChannelError
 
 from cyme.worker_protocol.limits.amqp import LINE_IDLE_S_MAX, UNUSED_S
 from cyme.worker_protocol.limits.amqp_publisher import Publisher
-from cyme.worker_protocol.limits.usage import pause
+from cyme.worker_protocol.limits.backoff import pause
 from cyme.worker_protocol.queue_arguments import EXPIRING
 
 INTERRUPTED = "cyme.limit.interrupted"

@@ -210,7 +210,7 @@ _TRY = "redis.call('SADD', KEYS[3], '') redis.call('DEL', KEYS[3])"
 
 
 class RedisLines(RepairingSession):
-    """The ``LimitSession`` port."""
+    """The ``Session`` port."""
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple, Protocol
 
@@ -54,7 +54,7 @@ class Outcome(Enum):
     MORE = "the session has done as much as it may at a time"
 
 
-class LimitSession(Protocol):
+class Session(Protocol):
     """Serves one caller at a time. Any error but ``NotParked`` ends it."""
 
     # Permits
@@ -145,27 +145,3 @@ class LimitSession(Protocol):
 
     def try_permissions(self, limit: Limit) -> None:
         """Raise the broker's error if its user lacks a permission that a limit needs."""
-
-
-def session_class(connection: Any) -> Any:
-    """Return the class of sessions for a Kombu connection. A worker may lack the other library."""
-    if connection.transport.driver_type == "amqp":
-        from cyme.worker_protocol.limits.amqp_lines import AmqpLines  # noqa: PLC0415 - see above
-
-        return AmqpLines
-    from cyme.worker_protocol.limits.redis_lines import RedisLines  # noqa: PLC0415 - see above
-
-    return RedisLines
-
-
-def session_on(connection: Any, open_another: Callable[[], Any] | None = None) -> LimitSession:
-    """Begin a session on a connected Kombu connection; it ends with that connection.
-
-    Args:
-        open_another: Returns a further connection, which the caller closes with the first. With
-            it, the permits work during an alarm of RabbitMQ.
-    """
-    needs_another = connection.transport.driver_type == "amqp"
-    others = [open_another()] if open_another and needs_another else []
-    session: LimitSession = session_class(connection)(connection, *others)
-    return session

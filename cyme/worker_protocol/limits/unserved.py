@@ -15,9 +15,10 @@ from amqp.exceptions import ChannelError
 from kombu import Queue
 
 from cyme.worker_protocol.limits import awaited
+from cyme.worker_protocol.limits.backoff import pause
 from cyme.worker_protocol.limits.definitions import Limit, Line
-from cyme.worker_protocol.limits.session import LimitSession, NotParked
-from cyme.worker_protocol.limits.usage import lines_of, pause, reading_session
+from cyme.worker_protocol.limits.session import NotParked, Session
+from cyme.worker_protocol.limits.usage import lines_of, reading_session
 from cyme.worker_protocol.rabbitmq import differences
 
 #: The broker may refuse a step for a moment, as while another worker deletes an empty line.
@@ -31,7 +32,7 @@ def returnable(limit: Limit, lines: Iterable[Line]) -> list[Line]:
     return sorted(unpaused, key=lambda it: it.rank)
 
 
-def emptying(session: LimitSession, line: Line, queue: Any) -> Iterator[int]:
+def emptying(session: Session, line: Line, queue: Any) -> Iterator[int]:
     """Yield how many tasks each step has moved, until the line is empty or has a server."""
     refusals = 0
     while not session.is_served(line):

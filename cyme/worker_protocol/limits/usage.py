@@ -2,44 +2,38 @@
 
 from __future__ import annotations
 
-import random
-import time
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final
 
+from cyme.worker_protocol.limits.backoff import pause
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line
-from cyme.worker_protocol.limits.session import LimitSession, session_on
+from cyme.worker_protocol.limits.opening import session_on
+from cyme.worker_protocol.limits.session import Session
 
 #: The broker is asked for at most this many lines whether their tasks could start.
 LINES_ASKED_MAX: Final = 100
-#: While a worker reads the list of lines, the branch waits up to this long, in seconds.
-READER_RETRY_PAUSE_S: Final = 0.05
 
 
-def reading_session(connection: Any) -> LimitSession:
+def reading_session(connection: Any) -> Session:
     session = session_on(connection)
     session.keep_alive()  # which frees the permits of dead workers, if no other worker does
     return session
 
 
-def lines_of(session: LimitSession, limit: Limit) -> Mapping[Line, int]:
+def lines_of(session: Session, limit: Limit) -> Mapping[Line, int]:
     while (lines := session.lines(limit, None)) is None:
         pause()
     return lines
 
 
-def pause() -> None:
-    time.sleep(random.uniform(0, READER_RETRY_PAUSE_S))  # noqa: S311 - keeps two readers apart
-
-
-def keep_line(session: LimitSession, line: Line) -> None:
+def keep_line(session: Session, line: Line) -> None:
     while not session.keep(line):  # a worker is deleting some empty line
         pause()
 
 
-def purge_lines(session: LimitSession, limits: Iterable[Limit], queue: str) -> int:
+def purge_lines(session: Session, limits: Iterable[Limit], queue: str) -> int:
     """Delete the tasks of one queue that wait for some limits, and return their number."""
     count = 0
     for limit in limits:
@@ -49,7 +43,7 @@ def purge_lines(session: LimitSession, limits: Iterable[Limit], queue: str) -> i
     return count
 
 
-def usage_of(session: LimitSession, limit: Limit) -> dict[str, Any]:
+def usage_of(session: Session, limit: Limit) -> dict[str, Any]:
     """Return the fields of ``cyme.models.limits.LimitUsage``."""
     by_queue: Counter[str] = Counter()
     by_key: Counter[str] = Counter()

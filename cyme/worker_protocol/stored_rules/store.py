@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, Protocol
+from typing import Protocol
 
 #: The exchange or the stream that wakes the workers after a change of any document.
 NOTIFICATIONS = "cyme.rules.notifications"
@@ -56,14 +56,3 @@ class RuleStore(Protocol):
 
     def is_out_of_reach(self, error: BaseException) -> bool:
         """Return whether a broker that otherwise works cannot reach a document for now."""
-
-
-def store_on(connection: Any) -> RuleStore:
-    """Return the store on a connected Kombu connection. A worker may lack the other library."""
-    if connection.transport.driver_type == "amqp":
-        from cyme.worker_protocol.stored_rules.amqp import AmqpRules  # noqa: PLC0415 - see above
-
-        return AmqpRules(connection)
-    from cyme.worker_protocol.stored_rules.redis import RedisRules  # noqa: PLC0415 - see above
-
-    return RedisRules(connection)

@@ -11,13 +11,13 @@ from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.worker_protocol.limits.amqp_lines import GIVEN_BACK_MAX, AmqpLines
 from cyme.worker_protocol.limits.definitions import Line
-from cyme.worker_protocol.limits.session import LimitSession
+from cyme.worker_protocol.limits.session import Session
 from tests.doubles import double
 
 
 def test_a_peek_begins_only_when_no_worker_can_delete_its_lines(monkeypatch):
     line = Line("cyme.limit.shop.pay", "orders", "")
-    session = double(LimitSession)
+    session = double(Session)
     session.lines.return_value = {line: 3}
     session.keep.side_effect = [False, True]  # a worker is deleting a line at first
     monkeypatch.setattr(limits, "_session", lambda _connection: session)

@@ -10,7 +10,7 @@ from cyme.brokers.surveys import WaitingLine
 from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
 from cyme.models.limits import TaskLimit
 from cyme.worker_protocol.limits.definitions import Line
-from cyme.worker_protocol.limits.session import LimitSession
+from cyme.worker_protocol.limits.session import Session
 from tests.adapters.rabbitmq import RABBITMQ
 from tests.adapters.redis import REDIS
 from tests.adapters.relay import SQS
@@ -23,7 +23,7 @@ PAY = TaskLimit(task="pay", at_once=1)
 
 @pytest.fixture
 def session(monkeypatch, rabbitmq, redis):
-    session = double(LimitSession)
+    session = double(Session)
     session.lines.return_value = {}
     session.running.return_value = 0
     monkeypatch.setattr(limits, "reading_session", lambda _connection: session)

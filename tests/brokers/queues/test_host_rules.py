@@ -16,7 +16,7 @@ from cyme.models.records import Broker
 from cyme.worker_protocol.failed_tasks import PRESENT_QUEUES
 from cyme.worker_protocol.limits import amqp_lines
 from cyme.worker_protocol.limits.session import NotParked, Waiter
-from cyme.worker_protocol.stored_rules.store import store_on
+from cyme.worker_protocol.stored_rules.opening import store_on
 from tests.brokers.queues.test_limit_sessions import Worker
 from tests.brokers.tasks.ground import unique
 from tests.own_servers import rabbitmq_server

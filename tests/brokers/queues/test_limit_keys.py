@@ -10,7 +10,7 @@ from kombu import Connection
 from cyme.worker_protocol.limits import redis as sessions
 from cyme.worker_protocol.limits import redis_lines, redis_repair
 from cyme.worker_protocol.limits.definitions import SHARED, Line
-from cyme.worker_protocol.limits.session import session_on
+from cyme.worker_protocol.limits.opening import session_on
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.queues.test_limit_sessions import Worker
 from tests.redis_scripts import only_declared_keys, recorded_commands

@@ -19,7 +19,8 @@ from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit, key_of
-from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter, session_on
+from cyme.worker_protocol.limits.opening import session_on
+from cyme.worker_protocol.limits.session import NotParked, Outcome, Waiter
 from cyme.worker_protocol.sessions.store import SessionStore
 from tests.brokers.tasks.ground import unique
 from tests.doubles import double, stub

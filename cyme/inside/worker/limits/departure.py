@@ -20,10 +20,10 @@ from cyme.inside.worker.error_texts import error_text
 from cyme.inside.worker.life.sleeping import sleep
 from cyme.inside.worker.limits.lines import Lines
 from cyme.inside.worker.limits.permits import SESSION_CHECK_PERIOD_S, NoSession, open_session
+from cyme.worker_protocol.limits.backoff import pause
 from cyme.worker_protocol.limits.definitions import Limit, Limits, Line
-from cyme.worker_protocol.limits.session import ANSWER_S, LimitSession, NotParked
+from cyme.worker_protocol.limits.session import ANSWER_S, NotParked, Session
 from cyme.worker_protocol.limits.unserved import emptying, returnable
-from cyme.worker_protocol.limits.usage import pause
 
 logger = logging.getLogger(__name__)
 
@@ -67,19 +67,19 @@ class Departure:
                 "Tasks that wait for a limit may stay outside their queue: %s", error_text(exc)
             )
 
-    def _empty_lines(self, session: LimitSession, limit: Limit) -> None:
+    def _empty_lines(self, session: Session, limit: Limit) -> None:
         with _warning(limit):
             for line in returnable(limit, self._lines_of(session, limit)):
                 with _warning(limit):
                     self._empty(session, line)
 
-    def _lines_of(self, session: LimitSession, limit: Limit) -> Mapping[Line, int]:
+    def _lines_of(self, session: Session, limit: Limit) -> Mapping[Line, int]:
         while (lines := session.lines(limit, None)) is None:
             self._check_time()
             pause()
         return lines
 
-    def _empty(self, session: LimitSession, line: Line) -> None:
+    def _empty(self, session: Session, line: Line) -> None:
         queue = self._app.amqp.queues.get(line.queue) or Queue(line.queue)
         self._check_time()
         for _ in emptying(session, line, queue):

@@ -34,13 +34,13 @@ from cyme.worker_protocol.limits.definitions import (
     key_of,
     takes_argument,
 )
+from cyme.worker_protocol.limits.opening import session_class
 from cyme.worker_protocol.limits.session import (
     ANSWER_S,
     BROKER_KINDS,
     SESSION_TIMEOUT_S,
     Call,
     Waiter,
-    session_class,
 )
 
 logger = logging.getLogger(__name__)

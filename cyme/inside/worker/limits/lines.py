@@ -18,9 +18,9 @@ from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import (
     UNDER_WAY_S_MAX,
     Call,
-    LimitSession,
     NotParked,
     Outcome,
+    Session,
     Waiter,
 )
 
@@ -323,7 +323,7 @@ class Lines:
         return called
 
     @contextmanager
-    def _session(self) -> Iterator[LimitSession]:
+    def _session(self) -> Iterator[Session]:
         """Lend the session. A step that the broker refuses ends the block, and is logged."""
         try:
             with self._permits.session() as session:

@@ -23,12 +23,8 @@ from cyme.inside.worker.life.sleeping import sleep
 from cyme.worker_protocol.additions import LIMITS_ADDITION, missing_permission
 from cyme.worker_protocol.limits import awaited
 from cyme.worker_protocol.limits.definitions import Limit, Limits, key_of
-from cyme.worker_protocol.limits.session import (
-    SESSION_TIMEOUT_S,
-    LimitSession,
-    NotParked,
-    session_on,
-)
+from cyme.worker_protocol.limits.opening import session_on
+from cyme.worker_protocol.limits.session import SESSION_TIMEOUT_S, NotParked, Session
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +60,7 @@ class Permits:
         self._lock = threading.RLock()
         self._thread: threading.Thread | None = None
         self._close: Callable[[], object] | None = None  # the connections of the session
-        self._session: LimitSession | None = None
+        self._session: Session | None = None
         self._grants_from = 0.0
         self._is_outdated = False  # whether the session may be at an earlier server
         self._is_fault_logged = False
@@ -84,7 +80,7 @@ class Permits:
         self._is_outdated = self._session is not None
 
     @contextmanager
-    def session(self) -> Iterator[LimitSession]:
+    def session(self) -> Iterator[Session]:
         """Lend the session. Raises ``NoSession`` if there is none, or if it fails meanwhile."""
         with self._lock:
             if self._session is None:
@@ -134,7 +130,7 @@ class Permits:
                 elif permit:
                     session.release(permit.handle)
 
-    def _ask(self, session: LimitSession, limit: Limit, key: str) -> _Permit | None:
+    def _ask(self, session: Session, limit: Limit, key: str) -> _Permit | None:
         now = time.monotonic()
         usable = [
             each for each in self._spares if each.limit == limit and now < each.reusable_until
@@ -152,7 +148,7 @@ class Permits:
             return self._ask(session, limit, key)
         return None if handle is None else _Permit(limit, key, handle, until)
 
-    def _release_spares(self, session: LimitSession, limit: Limit | None = None) -> bool:
+    def _release_spares(self, session: Session, limit: Limit | None = None) -> bool:
         """Release the spare permits of a limit's task, or all; return whether there were any."""
         spares = [each for each in self._spares if limit is None or each.limit.task == limit.task]
         for each in spares:
@@ -182,7 +178,7 @@ class Permits:
                 return
         self._replace(*open_session(self._app))
 
-    def _replace(self, session: LimitSession | None, close: Callable[[], object] | None) -> None:
+    def _replace(self, session: Session | None, close: Callable[[], object] | None) -> None:
         """Count the running tasks in a new session, and only then end the old one."""
         with self._lock:
             close_old = self._close
@@ -198,7 +194,7 @@ class Permits:
         if close_old is not None:
             close_old()
 
-    def _count_running(self, session: LimitSession) -> None:
+    def _count_running(self, session: Session) -> None:
         """Make the permits match the running tasks, under the limits as they are now."""
         limits = self._limits.read()
         running = self.running.copy()
@@ -232,7 +228,7 @@ class Permits:
             )
 
 
-def open_session(app: Any) -> tuple[LimitSession, Callable[[], None]]:
+def open_session(app: Any) -> tuple[Session, Callable[[], None]]:
     """Return a new session, and the function that ends it."""
     with ExitStack() as connections:
 
