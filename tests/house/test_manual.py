@@ -16,7 +16,7 @@ GUIDES = sorted(set(DOCS.glob("howto/*.rst")) - {DOCS / "howto/index.rst"})
 WORDS_MAX = 1200
 #: The title, the goal and the beginning of the example fit on a laptop's screen.
 LINES_BEFORE_EXAMPLE_MAX = 10
-README_LINES_MAX = 199
+README_LINES_MAX = 150
 README_FIRST_SCREEN_LINES = 24
 
 #: A version of Cyme in a sentence, as in "a branch of 0.4". A measured figure has a unit.

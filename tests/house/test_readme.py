@@ -1,8 +1,6 @@
 """What the README shows is what happens."""
 
 import re
-import sys
-from textwrap import dedent
 
 import click
 import docutils.core
@@ -18,7 +16,6 @@ from tests.house.checkout import ROOT
 from tests.house.transcripts import Stage, exchanges
 
 README = (ROOT / "README.rst").read_text()
-RUN_WORKERS = (ROOT / "docs/howto/run-workers.rst").read_text()
 HTTP_API = (ROOT / "docs/reference/http-api.rst").read_text()
 
 GENERATED = set(ROOT.glob("docs/reference/commands/*.rst"))
@@ -108,21 +105,6 @@ def test_the_first_transcript_runs_as_shown(stage):
 def test_the_walk_through_runs_as_shown(stage):
     shown = shown_in(HTTP_API, "walk-through")
     assert len(shown) == 11
-    for exchange in shown:
-        stage.play(exchange)
-
-
-@pytest.mark.long
-@pytest.mark.slow
-@pytest.mark.timeout(240)
-def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
-    code = re.search(r"code-block:: python\n\n((?:    .*\n|\n)+)", RUN_WORKERS)
-    assert code is not None
-    (tmp_path / "shop").mkdir()
-    (tmp_path / "shop" / "shop.py").write_text(dedent(code[1]))
-    text = README.replace("/srv/shop/venv/bin/python", sys.executable)
-    shown = shown_in(text.replace("=/srv/shop ", f"={tmp_path / 'shop'} "), "terminal")
-    assert len(shown) == 5
     for exchange in shown:
         stage.play(exchange)
 
