@@ -118,6 +118,7 @@ def test_the_source_distribution_can_be_tested_and_documented(distributions):
         "bin/cyme-branch",
         "bin/demo",
         "bin/test",
+        "benchmarks/METHODS.rst",
         "benchmarks/README.rst",
         "docs/_static/manual.css",
         "docs/concepts/cluster.svg",

@@ -24,7 +24,7 @@ HTTP_API = (ROOT / "docs/reference/http-api.rst").read_text()
 GENERATED = set(ROOT.glob("docs/reference/commands/*.rst"))
 PAGES = [
     ROOT / "README.rst",
-    ROOT / "benchmarks/README.rst",
+    *sorted(ROOT.glob("benchmarks/*.rst")),
     *sorted(set(ROOT.glob("docs/**/*.rst")) - GENERATED),
 ]
 #: These read or write the command lines of Celery and other programs, so they name their options.
@@ -127,7 +127,9 @@ def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
         stage.play(exchange)
 
 
-@pytest.mark.parametrize("name", ["README.rst", "CHANGES.rst", "benchmarks/README.rst"])
+@pytest.mark.parametrize(
+    "name", ["README.rst", "CHANGES.rst", "benchmarks/README.rst", "benchmarks/METHODS.rst"]
+)
 def test_a_page_renders_where_only_docutils_is(name):
     docutils.core.publish_string(
         (ROOT / name).read_text(),
