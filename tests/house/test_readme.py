@@ -21,7 +21,7 @@ HTTP_API = (ROOT / "docs/reference/http-api.rst").read_text()
 GENERATED = set(ROOT.glob("docs/reference/commands/*.rst"))
 PAGES = [
     ROOT / "README.rst",
-    ROOT / "benchmarks/README.rst",
+    *sorted(ROOT.glob("benchmarks/*.rst")),
     *sorted(set(ROOT.glob("docs/**/*.rst")) - GENERATED),
 ]
 #: These read or write the command lines of Celery and other programs, so they name their options.
@@ -109,7 +109,9 @@ def test_the_walk_through_runs_as_shown(stage):
         stage.play(exchange)
 
 
-@pytest.mark.parametrize("name", ["README.rst", "CHANGES.rst", "benchmarks/README.rst"])
+@pytest.mark.parametrize(
+    "name", ["README.rst", "CHANGES.rst", "benchmarks/README.rst", "benchmarks/METHODS.rst"]
+)
 def test_a_page_renders_where_only_docutils_is(name):
     docutils.core.publish_string(
         (ROOT / name).read_text(),
