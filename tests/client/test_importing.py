@@ -34,6 +34,6 @@ def test_the_client_loads_the_standard_library_alone_and_little_of_it():
         "cyme.base.runtime",
         "cyme.base.runtime.windows",
     }
-    shared |= {"cyme.base.text", "cyme.base.text.decoding", "cyme.base.text.words"}
+    shared |= {"cyme.base", "cyme.base.text", "cyme.base.text.decoding", "cyme.base.text.words"}
     ours = {name for name in loaded if name.startswith("cyme.")} - shared
     assert all(name.startswith("cyme.client.") for name in ours)
