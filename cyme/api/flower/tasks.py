@@ -61,13 +61,13 @@ class FlowerTask(msgspec.Struct, kw_only=True, gc=False):
     kwargs: str | None
     result: str | None
     exception: str | None
-    traceback: str | None
+    traceback: str | None = None
     retries: int
     runtime: float | None
-    eta: str | None
-    routing_key: str | None
+    eta: str | None = None
+    routing_key: str | None = None
     timestamp: float
-    sent: float | None
+    sent: float | None = None
     received: float | None
     started: float | None
     succeeded: float | None = None
@@ -75,10 +75,10 @@ class FlowerTask(msgspec.Struct, kw_only=True, gc=False):
     retried: float | None = None
     revoked: float | None = None
     rejected: float | None = None
-    root: str
-    root_id: str
-    parent: str | None
-    parent_id: str | None
+    root: str = ""
+    root_id: str = ""
+    parent: str | None = None
+    parent_id: str | None = None
     children: Sequence[str]
     expires: None = None
     exchange: None = None
@@ -111,8 +111,9 @@ class FlowerTasksResource:
         elif sort_by and sort_by not in _LATEST_FIRST and not tests and end <= PAGE_MAX:
             wanted = self._with_hint(wanted, Hint(sort_by=sort_by, count=end))
         wanted = replace(wanted, is_brief=bool(sort_by) and query is None)
-        found = self._service.task_reports.matching(wanted)
-        matches = (task for task in found if all(test(task) for test in tests))
+        matches = self._service.task_reports.matching(wanted)
+        for test in tests:
+            matches = filter(test, matches)
         if sort_by:
             tasks = self._looked_up(_first_sorted(matches, sort_by, end)[offset:])
         else:
@@ -247,25 +248,22 @@ def _shown(task: TaskSnapshot, children: Sequence[str]) -> FlowerTask:
         kwargs=task.kwargs,
         result=task.result,
         exception=task.exception,
-        traceback=task.traceback and f"{task.traceback}\n{task.exception}\n",
         retries=task.retries,
         runtime=task.runtime_s,
-        eta=_eta(task),
-        routing_key=task.queue if task.sent_at else None,
         timestamp=task.at,
-        sent=task.sent_at,
         received=task.received_at,
         started=task.started_at,
-        root=task.root or task.uuid,
-        root_id=task.root or task.uuid,
-        parent=task.parent,
-        parent_id=task.parent,
         children=children,
     )
+    shown.root = shown.root_id = task.root or task.uuid
+    shown.parent = shown.parent_id = task.parent
+    if task.sent_at:
+        shown.sent = task.sent_at
+        shown.routing_key = task.queue
+    if task.due_at:
+        shown.eta = datetime.fromtimestamp(task.due_at, UTC).isoformat()
+    if task.traceback:
+        shown.traceback = f"{task.traceback}\n{task.exception}\n"
     if task.state in _MOMENTS:
         setattr(shown, _MOMENTS[task.state], task.at)
     return shown
-
-
-def _eta(task: TaskSnapshot) -> str | None:
-    return datetime.fromtimestamp(task.due_at, UTC).isoformat() if task.due_at else None

@@ -15,7 +15,7 @@ _LISTS = Shown.IN_LISTS
 _ALONE = Shown.ALONE
 
 
-class TaskSnapshot(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+class TaskSnapshot(Struct, frozen=True, omit_defaults=True, gc=False):
     """A task as its events show it. The declaration of a field gives its row, reply and filter.
 
     Attributes:

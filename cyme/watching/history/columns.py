@@ -6,9 +6,10 @@ import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
+from itertools import repeat
 from typing import Any, Final, NamedTuple
 
-from msgspec.structs import astuple
+from msgspec.structs import asdict, astuple
 
 from cyme.models.task_events import Try, location_in
 from cyme.models.tasks import TaskState
@@ -150,6 +151,8 @@ _READ: Final = ("due_at", *_LISTED, *_DETAILED)
 
 #: It has the value that a field gets from a null or an empty text.
 _BLANK: Final = TaskSnapshot(uuid="")
+#: The column of each field, if no task has a value there.
+_BLANKS: Final = {name: repeat(value) for name, value in asdict(_BLANK).items()}
 
 
 def snapshot(row: Sequence[Any]) -> TaskSnapshot:
@@ -167,7 +170,7 @@ def snapshots(rows: Sequence[Sequence[Any]]) -> list[TaskSnapshot]:
     times = list(map(moment_at, positions))
     fields: dict[str, Sequence[Any]] = {"at": times}
     for name, values in zip(_READ, stored, strict=False):
-        if any(values) or 0 in values or name in {"uuid", "name", "state"}:
+        if values.count(None) < len(values) or name in {"uuid", "name", "state"}:
             fields[name] = _read(name, values, times)
     states = zip(fields["state"], times, strict=True)
     fields["ended_at"] = [None if state in UNDER_WAY else at for state, at in states]
@@ -179,8 +182,8 @@ def snapshots(rows: Sequence[Sequence[Any]]) -> list[TaskSnapshot]:
         fields["parent"] = [None if parent == uuid else parent for parent, uuid in pairs]
     if len(stored) < len(_READ):
         fields.pop("traceback", None)
-    by_task = zip(*fields.values(), strict=True)
-    return [TaskSnapshot(**dict(zip(fields, each))) for each in by_task]  # noqa: B905 - it is slow
+    in_order = [fields.get(name, blanks) for name, blanks in _BLANKS.items()]
+    return list(map(TaskSnapshot, *in_order))
 
 
 def _read(name: str, values: Sequence[Any], times: Sequence[float]) -> Sequence[Any]:

@@ -137,6 +137,9 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> Matc
 def start_of_newest(path: Path, wanted: TaskFilter, count: int, timeout_s: float) -> float:
     """Return the time from which on ``count`` tasks match; 0 if fewer do. Raises like a search."""
     with reading(path, timeout_s) as db:
+        # This reads only an index, and so is many times as fast as a search.
+        if not db.execute("SELECT 1 FROM tasks LIMIT 1 OFFSET ?", (count - 1,)).fetchone():
+            return 0.0
         positions = _Search(db, wanted, count).positions()
     return moment_at(positions[-1]) if len(positions) >= count else 0.0
 
