@@ -33,8 +33,8 @@ FILES: Final = "files/"
 
 PIECE_BYTES: Final = 256 * 1024
 
-#: A backup may unpack to this many times its size, and to some more bytes. Even zeros shrink less
-#: at the level of ``Packer``, so no backup of Cyme exceeds that, however large its history is.
+#: A backup may unpack to this many times its size, and to some more bytes. A branch shrinks even
+#: zeros less, so no backup of Cyme exceeds that, however large its history is.
 RATIO_MAX: Final = 250
 SPARE_BYTES: Final = 64 * MIB
 #: The limit of a member, unless it is a volume of the history or shipped code.
@@ -43,7 +43,6 @@ _HISTORY: Final = f"{FILES}history/"
 _CODE: Final = f"{FILES}bundles/"
 
 _DESCRIPTION_BYTES_MAX: Final = 1024 * 1024
-_GZIP: Final = 31  # as zlib's ``wbits``
 
 
 class BadBackup(ValueError):
@@ -59,55 +58,6 @@ class Member:
     @classmethod
     def of(cls, name: str, content: bytes) -> Member:
         return cls(name, len(content), [content])
-
-
-class Packer:
-    """Turns members into the bytes of a backup.
-
-    Args:
-        run: Runs the compression of a piece, which a branch does in a native thread.
-    """
-
-    def __init__(self, at: float, run: Callable[[Callable[[], bytes]], bytes]) -> None:
-        self._at = int(at)
-        self._run = run
-        self._digest = hashlib.sha256()
-        self._gzip = zlib.compressobj(1, wbits=_GZIP)
-        self._left = 0  # the bytes that the present member still lacks, with its padding
-
-    def first(self, description: Mapping[str, object]) -> Iterator[bytes]:
-        return self.add(Member.of(FIRST, json.dumps({"format": FORMAT, **description}).encode()))
-
-    def add(self, member: Member) -> Iterator[bytes]:
-        header = tarfile.TarInfo(member.name)
-        header.size = member.size
-        header.mode = 0o600
-        header.mtime = self._at
-        self._digest.update(f"{member.name}\0{member.size}\0".encode())
-        yield from self._padding()
-        yield self._packed(header.tobuf())
-        self._left = member.size + -member.size % tarfile.BLOCKSIZE
-        for piece in member.pieces:
-            self._digest.update(piece)
-            self._left -= len(piece)
-            yield self._packed(piece)
-
-    def last(self, warnings: Iterable[str], error: str | None = None) -> Iterator[bytes]:
-        """End the backup. With an ``error``, which may have cut a member, readers refuse it."""
-        end = {"digest": self._digest.hexdigest(), "warnings": list(warnings), "error": error}
-        yield from self.add(Member.of(LAST, json.dumps(end).encode()))
-        self._left += 2 * tarfile.BLOCKSIZE
-        yield from self._padding()
-        yield self._gzip.flush()
-
-    def _padding(self) -> Iterator[bytes]:
-        while self._left > 0:
-            count = min(self._left, PIECE_BYTES)
-            self._left -= count
-            yield self._packed(bytes(count))
-
-    def _packed(self, piece: bytes) -> bytes:
-        return self._run(lambda: self._gzip.compress(piece) + self._gzip.flush(zlib.Z_SYNC_FLUSH))
 
 
 def read_backup(path: Path, take: Callable[[Member], None] = lambda _: None) -> dict[str, Any]:

@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from cyme.base.formats.backup_format import AUDIT, FILES, PIECE_BYTES, Member, Packer
+from cyme.base.formats.backup_format import AUDIT, FILES, PIECE_BYTES, Member
 from cyme.base.greenlets.threads import in_thread
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError, NotSupported
+from cyme.hosting.backups.packer import Packer
 from cyme.hosting.backups.volumes import VolumeReader
 from cyme.hosting.joining.use_cases import Joining
 from cyme.hosting.shipping.blobs import Blobs

@@ -8,12 +8,13 @@ import zlib
 import pytest
 
 from cyme.base.formats import backup_format
-from cyme.base.formats.backup_format import Member, Packer
+from cyme.base.formats.backup_format import Member
 from cyme.branch import directory
 from cyme.branch.hosting.backup_contents import COPIED, GATHERED, LEFT_OUT, MACHINE_SETTINGS
 from cyme.branch.hosting.setup.unpacking import checked_backup, unpack_files
 from cyme.branch.settings import TABLE
 from cyme.errors import SettingsError
+from cyme.hosting.backups.packer import Packer
 from cyme.version import __version__
 from tests.house.checkout import ROOT
 
@@ -57,7 +58,7 @@ def test_a_backup_cannot_choose_where_it_writes(tmp_path, name):
 @pytest.mark.parametrize("number", [1, 2])
 def test_the_backup_of_a_later_cyme_is_refused(tmp_path, monkeypatch, number):
     with monkeypatch.context() as patch:
-        patch.setattr(backup_format, "FORMAT", number)
+        patch.setattr("cyme.hosting.backups.packer.FORMAT", number)
         (tmp_path / "backup").write_bytes(backup_with(version="99.0.0"))
     with pytest.raises(SettingsError, match=r"needs Cyme 99\.0\.0"):
         checked_backup(tmp_path / "backup")

@@ -7,7 +7,7 @@ from unittest.mock import create_autospec
 
 import pytest
 
-from cyme.base.formats.backup_format import FIRST, BadBackup, Member, Packer, read_backup
+from cyme.base.formats.backup_format import FIRST, BadBackup, Member, read_backup
 from cyme.branch import directory as names
 from cyme.branch.hosting.backup_contents import own_members
 from cyme.branch.hosting.setup import commands, restoring
@@ -18,6 +18,7 @@ from cyme.branch.settings import load
 from cyme.branch.tokens import TokenFile
 from cyme.errors import SettingsError
 from cyme.hosting.backups.check_file import CheckState, read_state, write_state
+from cyme.hosting.backups.packer import Packer
 from cyme.hosting.cluster.secret import ensure_secret
 from cyme.models.access import Role
 from cyme.models.records import Instance
