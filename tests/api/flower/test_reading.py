@@ -63,6 +63,22 @@ def test_the_latest_receipts_are_found_behind_a_long_task(flower, branch):
     assert list(client.get("/api/tasks?limit=1&offset=1&sort_by=received").json) == ["a"]
 
 
+@pytest.mark.parametrize(
+    ("given", "shown"),
+    [
+        ({"queue": "mail"}, {"sent": None, "routing_key": None, "eta": None, "root_id": "a"}),
+        ({"queue": "mail", "sent_at": 5.0}, {"sent": 5.0, "routing_key": "mail"}),
+        ({"due_at": 60.0}, {"eta": "1970-01-01T00:01:00+00:00"}),
+        ({"traceback": "File x", "exception": "Boom"}, {"traceback": "File x\nBoom\n"}),
+        ({"root": "r", "parent": "p"}, {"root": "r", "parent": "p", "parent_id": "p"}),
+    ],
+)
+def test_a_task_has_the_fields_of_flower(flower, branch, given, shown):
+    client = flower(is_api_open=True)
+    stub(branch.service.task_reports, "find", return_value=TaskSnapshot(uuid="a", **given))
+    assert shown.items() <= client.get("/api/task/info/a").json.items()
+
+
 def test_a_silent_worker_stays_offline_until_it_is_purged(flower, branch):
     keeping, purging = flower(buckets_s=(5.0, 1.0)), flower(purge_s=60)
     branch.send_task_events("watched", WorkerEvent("w@pod", branch.clock.wall(), True, period_s=2))

@@ -55,6 +55,12 @@ def test_the_labels_of_successes_cost_a_search_for_failures_nothing(tmp_path, st
     assert cost(1_000) < 2 * cost(10)
 
 
+@pytest.mark.parametrize(("count", "start"), [(2, NOW + 1), (3, NOW), (4, 0.0)])
+def test_the_newest_tasks_have_a_start_only_if_there_are_enough(tmp_path, count, start):
+    path = written(tmp_path, [task(number) for number in range(3)])
+    assert search.start_of_newest(path, TaskFilter(), count, 60.0) == start
+
+
 def test_a_page_costs_no_more_if_many_older_tasks_match(tmp_path, steps):
     def cost(count):
         failures = [task(n, name=f"job{n % 3}", state="FAILURE") for n in range(count)]
