@@ -27,8 +27,6 @@ ERRORS_FILE: Final = "errors.msgpack"
 #: A power cut loses the runs of at most this many seconds.
 SAVE_PERIOD_S: Final = 60.0
 
-_decoder: Final = msgspec.msgpack.Decoder(list[Account])
-
 
 def encoded(records: Iterable[Account]) -> bytes:
     """Encode each record as it comes, so that the caller may give way between two."""
@@ -37,7 +35,7 @@ def encoded(records: Iterable[Account]) -> bytes:
 
 def decoded(data: bytes) -> list[Account]:
     """Return the records in some data. Raises ``ValueError`` if it is damaged."""
-    records = _decoder.decode(data)
+    records = decoded_parts(data)
     if not all(map(_is_consistent, records)):
         raise ValueError("its counts do not fit its kinds of errors")
     return records
@@ -45,7 +43,7 @@ def decoded(data: bytes) -> list[Account]:
 
 def decoded_parts(data: bytes) -> list[Account]:
     """Return accounts that need not be whole, as with only the counts of a worker."""
-    return _decoder.decode(data)
+    return msgspec.msgpack.decode(data, type=list[Account])
 
 
 def _is_consistent(record: Account) -> bool:

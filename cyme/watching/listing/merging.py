@@ -42,7 +42,6 @@ _UNFINISHED: Final = frozenset({"RECEIVED", "STARTED", "RETRY"})
 _FINISHED: Final = frozenset({"SUCCESS", "FAILURE", "REVOKED"})
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(tuple[TaskSnapshot, ...]).decode
 
 
 class Matches(Struct, frozen=True):
@@ -68,7 +67,7 @@ class FoundTasks(Struct, frozen=True, kw_only=True):
     @property
     def tasks(self) -> Sequence[TaskSnapshot]:
         try:
-            return _decode(self.packed)
+            return msgspec.msgpack.decode(self.packed, type=tuple[TaskSnapshot, ...])
         except msgspec.DecodeError:
             return ()  # the other branch has a later version with another format
 
