@@ -6,7 +6,7 @@ Laws:
 
 * Only the largest accounts shrink, and only while the sum exceeds its bound.
 * A smaller account has the same runs. It knows their times and their groups less exactly.
-* The accounts shrink one at a time, so that no batch of tasks takes long.
+* The accounts are measured and shrink one at a time, so that no batch of tasks takes long.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ ALL_WORKER_COUNTS_MAX: Final = 40_000
 #: The accounts are measured after this many changes. A task makes two.
 CHANGES_UNMEASURED: Final = 10_000
 
-#: One account shrinks after this many changes. That takes up to a millisecond.
-CHANGES_PER_STEP: Final = 4
+#: The periods of one account shrink after this many changes. That takes about a millisecond.
+CHANGES_PER_STEP: Final = 16
 
 #: An account shrinks to this part of its share, so that it need not shrink again at once.
 SHRUNK_PART: Final = 0.8
@@ -48,6 +48,8 @@ class Growing(Protocol):
 class Room:
     def __init__(self) -> None:
         self._changes = 0
+        self._accounts: list[Growing] = []  # those that are being measured
+        self._sizes: list[int] = []  # of the periods of the first of them
         self._many_periods: list[Growing] = []
         self._many_workers: list[Growing] = []
         self._periods_max = 0
@@ -56,19 +58,26 @@ class Room:
     def make(self, accounts: Collection[Growing]) -> None:
         """Do a step towards the bounds. Call this before each change."""
         self._changes += 1
-        if self._changes % CHANGES_PER_STEP:
-            return
-        if self._many_periods:
-            self._many_periods.pop().shrink_periods(self._periods_max)
+        if self._accounts:
+            self._measure_next()
         elif self._many_workers:
             self._many_workers.pop().shrink_workers(self._workers_max)
+        elif self._many_periods:
+            if self._changes % CHANGES_PER_STEP == 0:
+                self._many_periods.pop().shrink_periods(self._periods_max)
         elif self._changes >= CHANGES_UNMEASURED:
             self._changes = 0
-            self._measure(list(accounts))
+            self._accounts = list(accounts)
+            self._sizes = []
 
-    def _measure(self, accounts: list[Growing]) -> None:
-        periods = [size_of(each.periods) for each in accounts]
-        self._many_periods, self._periods_max = _largest(accounts, periods, ALL_PERIODS_MAX)
+    def _measure_next(self) -> None:
+        """Measure one account. After the last one, choose those that must shrink."""
+        accounts = self._accounts
+        self._sizes.append(size_of(accounts[len(self._sizes)].periods))
+        if len(self._sizes) < len(accounts):
+            return
+        self._accounts = []
+        self._many_periods, self._periods_max = _largest(accounts, self._sizes, ALL_PERIODS_MAX)
         counts = [len(each.workers) for each in accounts]
         self._many_workers, self._workers_max = _largest(accounts, counts, ALL_WORKER_COUNTS_MAX)
 

@@ -54,3 +54,16 @@ def test_a_small_account_gives_nothing_up():
     rare = accounts.of("shop", "rare")
     assert [len(each.parts) for each in rare.periods] == [2] * 30
     assert len(rare.workers) == 2
+
+
+def test_one_change_measures_at_most_one_account(monkeypatch):
+    accounts = Accounts()
+    measured = []
+    monkeypatch.setattr(room, "size_of", lambda periods: measured.append(periods) or 0)
+    most = 0
+    for second in range(20):
+        for name in NAMES:
+            run(accounts, name, second, "mail")
+            most = max(most, len(measured))
+            measured.clear()
+    assert most == 1
