@@ -26,9 +26,9 @@ def reserved_by_queue(
     reserved = Holding.RESERVED
     tasks = [each for each in seen if each.holding is reserved]
     if answer is None:
-        return Counter(queue_of(each, queues) for each in tasks)
+        return Counter(queue_of(each.queue, queues) for each in tasks)
     listed = [each for each in answer.tasks_with(tasks) if each.holding is reserved]
-    counts = Counter(queue_of(each, queues) for each in listed)
+    counts = Counter(queue_of(each.queue, queues) for each in listed)
     if answer.reserved > len(listed):  # the list was truncated
         counts[max(counts, key=counts.__getitem__, default=_first(queues))] += (
             answer.reserved - len(listed)
@@ -40,13 +40,13 @@ def reserved_by_queue(
     limited = (
         each for each in tasks if each.name in answer.rate_limits and each.uuid not in reported_ids
     )
-    return counts + Counter(queue_of(each, queues) for each in limited)
+    return counts + Counter(queue_of(each.queue, queues) for each in limited)
 
 
-def queue_of(task: HeldTask, queues: Collection[str]) -> str:
-    """Return a task's queue, or the worker's first queue if the routing key names none."""
-    if task.queue in queues or task.queue.startswith(DIRECT_QUEUE_PREFIX):
-        return task.queue
+def queue_of(key: str, queues: Collection[str]) -> str:
+    """Return the queue of a routing key, or the worker's first queue if the key names none."""
+    if key in queues or key.startswith(DIRECT_QUEUE_PREFIX):
+        return key
     return _first(queues)
 
 

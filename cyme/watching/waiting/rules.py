@@ -8,9 +8,9 @@ Laws:
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
+from functools import cache, partial
 from math import inf
 from typing import Final
 
@@ -132,11 +132,13 @@ def parts_at_worker(
         now: By its own clock, in seconds since 1970 UTC.
     """
     queues_by_id = {each.uuid: each.queue for each in seen}
+    queue_of_key = cache(partial(queue_of, queues=worker.queues))
 
     def queue_of_task(task: HeldTask) -> str:
-        named = (queues_by_id.get(task.uuid), task.queue)
-        known = next((each for each in named if each and each in known_queues), None)
-        return known or queue_of(task, worker.queues)
+        for name in (queues_by_id.get(task.uuid), task.queue):
+            if name and name in known_queues:
+                return name
+        return queue_of_key(task.queue)
 
     # Celery lists reserved tasks in no order, and the events have that of their arrival.
     arrivals = {uuid: at for at, uuid in enumerate(queues_by_id)}
@@ -144,10 +146,15 @@ def parts_at_worker(
     parts = []
     for holding, stage in _STAGES.items():
         tasks = [each for each in held if each.holding is holding]
-        own = [_task_at(worker, each, now) for each in tasks if queue_of_task(each) == queue]
+        by_queue: dict[str, list[HeldTask]] = {}
+        for task in tasks:
+            by_queue.setdefault(queue_of_task(task), []).append(task)
+        # After a lost connection, Celery lists a countdown once for each delivery.
+        by_id = {each.uuid: each for each in by_queue.get(queue, ())}
+        own = [_task_at(worker, each, now) for each in by_id.values()]
         # A long answer is cut. The rest counts for the queue that most of its tasks are from.
-        by_queue = Counter(map(queue_of_task, tasks))
-        likeliest = max(by_queue, key=by_queue.__getitem__, default=min(worker.queues, default=""))
+        first = min(worker.queues, default="")
+        likeliest = max(by_queue, key=lambda name: len(by_queue[name]), default=first)
         unlisted = max(0, _count_of(answer, holding) - len(tasks))
         parts.append(Part(stage, own, unlisted if likeliest == queue else 0))
     return parts

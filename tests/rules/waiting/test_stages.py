@@ -95,3 +95,10 @@ def test_events_add_only_the_reserved_tasks_that_an_answer_lacks():
     answer = WorkerAnswer(tasks=(held("listed"),), reserved=1, rate_limits={"send": "1/s"})
     seen = [held("listed"), held("limited"), held("ended", Holding.ACTIVE)]
     assert listed(at_worker(answer, seen)) == [("reserved", "listed"), ("reserved", "limited")]
+
+
+def test_a_countdown_that_a_worker_has_twice_after_an_outage_is_listed_and_counted_once():
+    tasks = tuple(held(uuid, Holding.SCHEDULED) for uuid in "aba")
+    parts = at_worker(WorkerAnswer(tasks=tasks, scheduled=3))
+    assert listed(parts) == [("scheduled", "a"), ("scheduled", "b")]
+    assert counts(parts) == {"scheduled": 2}

@@ -189,7 +189,7 @@ def _own_tasks(case: Case) -> list[HeldTask]:
         task
         for worker in case.consuming
         for task in worker.active
-        if queue_of(task, worker.queues) == case.queue.name
+        if queue_of(task.queue, worker.queues) == case.queue.name
     ]
 
 

@@ -388,7 +388,7 @@ def tasks_hang(facts: Facts, running: _Running) -> Finding | None:
     instances = tuple(dict.fromkeys(each.instance for each, _ in running))
     return Finding(
         cause=Cause.TASK_HANGS,
-        queue=queue_of(task, worker.queues),
+        queue=queue_of(task.queue, worker.queues),
         app=worker.app,
         name=task.name,
         reason=f"{task.name} runs much longer than usual on {listed(instances)}.",
