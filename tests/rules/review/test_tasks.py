@@ -179,7 +179,7 @@ def test_a_schedule_of_cyme_has_a_command_that_cures_it():
 def test_a_lock_a_backlog_and_other_arguments_are_no_overlap():
     past = Past("sync").runs(80)
     locked = [run(1000 - 60 * each, 0.1 if each % 2 else 80) for each in range(8)]
-    orders = [each._replace(call=each.uuid) for each in every(60, 80)]
+    orders = [replace(each, call=each.uuid) for each in every(60, 80)]
     for runs in (locked, every(60, 80, wait_s=200), orders, every(60, 30)):
         assert of(Check.PERIODIC_OVERLAP, task(past, runs=runs)) is True
 

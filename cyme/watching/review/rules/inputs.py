@@ -15,7 +15,7 @@ from cyme.watching.diagnosis.rules.inputs import Facts, WorkerFacts
 from cyme.watching.performance.run_times import RunTimes
 
 
-class Run(NamedTuple):
+class Run(Struct, frozen=True, gc=False):
     """The latest attempt of a task that a worker has received.
 
     Attributes:

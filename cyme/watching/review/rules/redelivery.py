@@ -7,7 +7,9 @@ the run too.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from cyme.base.text.words import duration
 from cyme.models.inspection import Holding
@@ -33,7 +35,7 @@ NEAR_PART: Final = 2 / 3
 CONSUMER_CHECK_S: Final = 60.0
 
 
-class _Hold(NamedTuple):
+class _Hold(Struct, frozen=True, order=True, gc=False):
     """The longest time for which a worker has kept, or will keep, a message of a task."""
 
     seconds: float
@@ -51,13 +53,16 @@ class _Hold(NamedTuple):
 
 
 def _hold(facts: ReviewFacts, task: ReviewedTask, worker: ReviewedWorker) -> _Hold:
-    held = task.held_by(worker)
-    countdowns_s = [each.eta - facts.now for each in held if each.eta]
-    longest = _Hold(max([task.longest_countdown_s, *countdowns_s]), is_countdown=True)
-    if not worker.settings.tasks[task.name].acks_late:
-        return longest
-    running_s = [facts.broker.age(it.began_at) for it in held if it.holding is Holding.ACTIVE]
-    return max(longest, _Hold(max([task.longest_s, *running_s]), is_countdown=False))
+    countdown_s = task.longest_countdown_s
+    run_s = task.longest_s
+    for held in task.held_by(worker):
+        if held.eta:
+            countdown_s = max(countdown_s, held.eta - facts.now)
+        if held.holding is Holding.ACTIVE:
+            run_s = max(run_s, facts.broker.age(held.began_at))
+    if run_s > countdown_s and worker.settings.tasks[task.name].acks_late:
+        return _Hold(run_s, is_countdown=False)
+    return _Hold(countdown_s, is_countdown=True)
 
 
 def outlasted_timeout(facts: ReviewFacts, task: ReviewedTask) -> str:
