@@ -98,21 +98,22 @@ class UnmanagedWorkers(UseCases):
     def ask(self, *, timeout_s: float) -> Sequence[RunningWorker]:
         leaders = self._leaders.of(plan.broker for plan in self._plans())
         workers_by_leader = self._peers.ask_all(
-            leaders, self.unmanaged_workers_here, timeout_s=timeout_s
+            leaders, self.unmanaged_workers_here, own=self._own_workers, timeout_s=timeout_s
         )
-        is_cut = len(workers_by_leader.get(self._peers.here) or ()) >= SENT_MAX
-        found = chain(*workers_by_leader.values(), self._listed(self._led()) if is_cut else ())
-        return list({_key(each): each for each in found}.values())
+        return list({_key(each): each for each in chain(*workers_by_leader.values())}.values())
 
     @remote(writes=False)
     def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[RunningWorker, ...]:
         """Survey the brokers that this branch leads, and return their unmanaged workers."""
+        return self._own_workers(timeout_s=timeout_s)[:SENT_MAX]
+
+    def _own_workers(self, *, timeout_s: float) -> tuple[RunningWorker, ...]:
         plans = self._plans()
         asked = self._leaders.asked_about(plan.broker for plan in plans)
         plans = [plan for plan in plans if plan.broker in asked]
         due = [plan for plan in plans if not self._is_large(plan) or self._is_changed(plan)]
         for_all(due, self._survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
-        return self._listed(plans)[:SENT_MAX]
+        return self._listed(plans)
 
     def listed(self, broker: Broker, *, is_fresh: bool = False) -> Sequence[RunningWorker]:
         plans = [plan for plan in self._plans() if plan.is_of(broker)]
