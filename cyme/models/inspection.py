@@ -122,7 +122,7 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True, dict=True):
 
         A task keeps its shadow name if its events have no other, because its figures have that too.
         """
-        if not self.missing and not any(each.shadow for each in self.tasks):
+        if not (self.missing or self._has_shadows):
             return self.tasks
         by_id = {each.uuid: each for each in seen}
         tasks = []
@@ -133,8 +133,13 @@ class WorkerAnswer(Struct, frozen=True, kw_only=True, dict=True):
         return (*tasks, *(each for each in by_id.values() if each.holding in self.missing))
 
     @cached_property
+    def _has_shadows(self) -> bool:
+        return any(each.shadow for each in self.tasks)
+
+    @cached_property
     def active(self) -> tuple[HeldTask, ...]:
-        return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
+        active = Holding.ACTIVE
+        return tuple([each for each in self.tasks if each.holding is active])
 
 
 class TaskOptions(Struct, frozen=True, kw_only=True):

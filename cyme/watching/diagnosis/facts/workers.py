@@ -12,7 +12,7 @@ from cyme.brokers.urls import tool_options
 from cyme.controller.application.interfaces import Machine
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.models.inspection import Inspection, RedisInfo
+from cyme.models.inspection import DeliveredTask, Inspection, RedisInfo
 from cyme.models.latest import Latest
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
@@ -128,8 +128,7 @@ class WorkerFactFinder(UseCases):
         name_of = asked.name_of
         with_stored = [*tasks, *ledger.stored_tasks()]
         left = {each.uuid: each for each in left_behind(watched, with_stored, inspection, now)}
-        listed = {it.uuid for each in inspection.workers.values() for it in each.tasks}
-        unlisted = [each for each in inspection.unacknowledged if each.uuid not in listed]
+        unlisted = _unlisted(inspection)
         stranded = seen.stranded(unlisted, tasks, now, name_of, left)
         longest_s = seen.longest_runtimes(tasks)
         returning = set(leaving(watched, signs, now, longest_s))
@@ -178,9 +177,7 @@ class WorkerFactFinder(UseCases):
             ),
             sizes=self._app_sizes(),
             clocks_behind_s=ledger.clocks.lasting(),
-            usual_s=self._task_reports.usual_s(
-                {task.name for each in workers for task in each.tasks}
-            ),
+            usual_s=self._task_reports.usual_s({it.name for each in workers for it in each.due}),
             longest_s=longest_s,
             parents=seen.parents(tasks),
             known_tasks=known_tasks,
@@ -270,6 +267,14 @@ class WorkerFactFinder(UseCases):
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
             done_lately=sum(map(len, events.done.values())),
         )
+
+
+def _unlisted(inspection: Inspection) -> list[DeliveredTask]:
+    """Return the tasks that the broker has delivered, and that no answer has."""
+    if not inspection.unacknowledged:
+        return []
+    listed = {task.uuid for each in inspection.workers.values() for task in each.tasks}
+    return [each for each in inspection.unacknowledged if each.uuid not in listed]
 
 
 def _with_done(

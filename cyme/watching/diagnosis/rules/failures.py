@@ -102,6 +102,8 @@ def failed_before_rollbacks(facts: Facts) -> Iterator[Fallback]:
 def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
     """Yield the findings of a name, the most telling first."""
     record = name.errors
+    if not record.kinds:
+        return
     now = facts.now
     erring = next((each for each in reversed(record.periods) if each.errors), None)
     if erring is None or erring.release in name.withdrawn:

@@ -90,10 +90,12 @@ def visibility_timeout(case: Case) -> Verdict:
     """The broker delivers a task again while a worker still has it."""
     if not case.facts.kind.visibility_timeout_s:
         return None
-    # Count only the workers' own answers, because a killed worker's events still show its tasks.
-    lists = [each.answer.tasks for each in case.consuming if each.answer is not None]
-    copies = Counter(task.uuid for tasks in lists for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
+    copies: Counter[str] = Counter()
+    if often or not all(each.is_heard for each in case.consuming):  # else no task has two copies
+        # Count only the workers' answers, because a killed worker's events still show its tasks.
+        answers = filter(None, (each.answer for each in case.consuming))
+        copies.update(task.uuid for each in answers for task in each.tasks)
     for worker in case.consuming:
         if worker.keeps_messages:
             continue
@@ -104,7 +106,7 @@ def visibility_timeout(case: Case) -> Verdict:
             # A task that retries itself has two copies for a moment. Its events count only one.
             deliveries = often.get(task.uuid, 1) if worker.is_heard else copies[task.uuid]
             # A lost connection delivers tasks again too.
-            is_doubled = min(deliveries, copies[task.uuid]) > 1 and not case.facts.dropped
+            is_doubled = deliveries > 1 and copies[task.uuid] > 1 and not case.facts.dropped
             if is_doubled and worker.model.published_queues:  # each worker gets a broadcast once
                 is_doubled = sum(each.uuid == task.uuid for each in worker.tasks) > 1
             limit_s = task.visibility_timeout_s or own_limit_s

@@ -90,11 +90,12 @@ def stranded(
     left_ids: Collection[str] = (),
 ) -> list[TroubledTask]:
     """Return the tasks that a worker had when it ended, and that no other worker can take yet."""
+    requeued = TaskEventKind.REQUEUED
     left = {
         task.uuid: task
         for task in tasks
         # A return has a reason of its own if the end of its worker is not known.
-        if (task.kind is TaskEventKind.REQUEUED and not task.exception) or task.uuid in left_ids
+        if (task.kind is requeued and not task.exception) or task.uuid in left_ids
     }
     delivered_by_id = {
         each.uuid: TroubledTask(
@@ -221,11 +222,12 @@ def self_sent(tasks: Collection[SeenTask], now: float) -> Iterator[tuple[str, bo
 
     Each comes with whether it repeats the call of its last ``_SENDERS_MIN`` senders.
     """
-    by_id = {task.uuid: task for task in tasks}
-    for task in [each for each in tasks if each.parent and not each.has_eta]:
+    children = [each for each in tasks if each.parent and not each.has_eta]
+    recent = [each for each in children if now - (each.received_at or 0.0) < LOOP_S]
+    by_id = {task.uuid: task for task in tasks} if recent else {}
+    for task in recent:
         parent = by_id.get(task.parent, task)
-        is_recent = now - (task.received_at or 0.0) < LOOP_S
-        if parent is not task and parent.name == task.name and is_recent:
+        if parent is not task and parent.name == task.name:
             yield task.name, _repeats_senders(task, by_id)
 
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from heapq import nlargest
 from itertools import islice, pairwise
 from math import inf
 from operator import attrgetter
@@ -51,9 +50,12 @@ NIGHT_S: Final = 6 * 3600.0
 def periods_s(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
     """Return the interval of each name whose latest tasks came as from a timer."""
     by_name: defaultdict[str, list[SeenTask]] = defaultdict(list)
-    for task in (each for each in tasks if each.received_at is not None):
-        by_name[task.name].append(task)
-    latest = (nlargest(TASKS_MIN, own, attrgetter("received_at")) for own in by_name.values())
+    for task in tasks:
+        if task.received_at is not None:
+            by_name[task.name].append(task)
+    frequent = (own for own in by_name.values() if len(own) >= TASKS_MIN)
+    receipt = attrgetter("received_at")
+    latest = (sorted(own, key=receipt, reverse=True)[:TASKS_MIN] for own in frequent)
     return {own[0].name: period_s for own in latest if (period_s := _period_s(own))}
 
 

@@ -56,6 +56,7 @@ _DIED: Final = "has ended without a shutdown, or has lost the broker"
 ON_DEMAND_MIN: Final = 3
 
 _ENDED_UNHEARD: Final = "has ended or lost the broker, and its last events are missing"
+_UNENDED: Final = frozenset({TaskEventKind.STARTED, TaskEventKind.LOST, TaskEventKind.UNKNOWN})
 _GONE: Final = frozenset(InstanceState) - {InstanceState.RUNNING, InstanceState.STARTING}
 
 
@@ -188,9 +189,9 @@ def leaving(
         limit_s = LONGER_THAN_ALL * longest_s[task.name] if task.name in longest_s else UNKNOWN_S
         return task.began_at is not None and now - task.began_at < limit_s
 
-    for worker in workers:
+    for worker in (each for each in workers if each.left_at is not None):
         runs = any(map(may_run, signs.events_of(worker).tasks))
-        if worker.left_at is not None and (runs or now - worker.seen_at < USUAL_SHUTDOWN_S_MAX):
+        if runs or now - worker.seen_at < USUAL_SHUTDOWN_S_MAX:
             yield worker.node
 
 
@@ -200,7 +201,7 @@ def left_behind(
     """Yield the tasks that began in a process which is gone, and that have no outcome."""
     known = {each.node: each for each in workers} | {each.id: each for each in workers}
     unacknowledged = {each.uuid for each in inspection.unacknowledged}
-    for task in (each for each in tasks if not each.is_ignored):
+    for task in (each for each in tasks if each.kind in _UNENDED and not each.is_ignored):
         worker = known.get(task.worker_id) or known.get(task.worker)
         if worker and (task.has_died or (task.kind is TaskEventKind.STARTED and not worker.runs)):
             yield LeftTask(
