@@ -92,11 +92,14 @@ class ReviewFactFinder(UseCases):
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         runs = self._runs(ledger, stored)
         beats = {app: self._beat_entries(app) for app in apps}
+        by_app = {app: [each for each in workers if each.facts.app == app] for app in apps}
         tasks = [
             ReviewedTask(
                 account=each,
                 run_times=run_times,
-                workers=_workers_of(each, workers, runs.get((each.app, each.name), ())),
+                workers=_workers_of(
+                    each.name, by_app[each.app], runs.get((each.app, each.name), ())
+                ),
                 runs=runs.get((each.app, each.name), ()),
                 retried=retried.get((each.app, each.name), ()),
                 entry=self._entry_of(each, beats[each.app] or {}),
@@ -228,13 +231,13 @@ def _some_of(workers: Iterable[WorkerFacts]) -> list[WorkerFacts]:
 
 
 def _workers_of(
-    account: Account, workers: Iterable[ReviewedWorker], runs: Sequence[Run]
+    name: str, workers: Iterable[ReviewedWorker], runs: Sequence[Run]
 ) -> list[ReviewedWorker]:
     """Return the workers that have run a task. After a restart, its earlier runs choose them."""
-    name = account.name
-    able = [it for it in workers if it.facts.app == account.app and name in it.settings.tasks]
-    if begun := [each for each in able if name in each.settings.begun]:
-        return begun
+    able = [each for each in workers if name in each.settings.tasks]
+    begun = [each for each in able if name in each.settings.begun]
+    if begun or not runs:
+        return begun or able
     nodes = {each.worker for each in runs}
     queues = {each.queue for each in runs}
     return [it for it in able if it.facts.model.node in nodes or it.facts.queues & queues] or able
