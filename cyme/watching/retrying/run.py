@@ -20,6 +20,7 @@ from uuid import uuid4
 import gevent
 
 from cyme.base.clock import Clock
+from cyme.base.greenlets.cooperation import give_way
 from cyme.brokers.task_interfaces import Corrected, FailedTask, FailedTasks, TaskGateway
 from cyme.errors import BrokerUnavailable, CymeError, Unavailable
 from cyme.models.access import Caller
@@ -29,6 +30,7 @@ from cyme.values import replace
 from cyme.watching.attempts.attempt import Attempt
 from cyme.watching.attempts.reruns import Standing, operators_note
 from cyme.watching.attempts.snapshot import TaskSnapshot
+from cyme.watching.listing.merging import PAGE_MAX
 from cyme.watching.retrying.facts import RetryFacts
 from cyme.watching.retrying.recorded import RecordedCalls, RecordedTasks
 from cyme.watching.retrying.reruns import Known, Reruns
@@ -190,7 +192,7 @@ class RetryRun:
                     by_id[task.id] = kept.details(task, is_whole=is_whole)
                 if len(by_id) == len(self.selected):
                     break
-                self._sender.let_others_run()
+                give_way()
         return by_id
 
     def run(self) -> None:
@@ -271,7 +273,7 @@ class RetryRun:
                 return True
             if self._moved_at >= ends_at:
                 return False
-            self._sender.let_others_run()
+            give_way()
         return True
 
     def _has_met_all(self) -> bool:
@@ -382,7 +384,9 @@ class RetryRun:
         met = (self._seen.keys() - self._vanished) | self.repeated.keys() | self._cut_off
         at = {uuid: task.at for uuid, task in self._snapshots.items()}
         oldest_first = iter(sorted(self.selected - met, key=lambda uuid: at.get(uuid, 0.0)))
-        while uuids := list(islice(oldest_first, LOOKED_UP_AT_A_TIME)):
+        # What a slow retry has looked up must still be true when it sends. A dry run sends nothing.
+        at_a_time = LOOKED_UP_AT_A_TIME if self.rate else PAGE_MAX
+        while uuids := list(islice(oldest_first, at_a_time)):
             known = self._parts.reruns.look_up(uuids, self._snapshots)
             if self.rate and self.options.anew and not known.is_whole:
                 raise Unavailable(_CANNOT_TELL)
@@ -391,7 +395,7 @@ class RetryRun:
             for uuid in uuids:
                 if self._is_open(uuid, *known.rerun_of(uuid)) and uuid in known.tasks:
                     self._deal_with_record(known.tasks[uuid], known)
-                self._sender.let_others_run()
+                give_way()
         self._sender.send_rest(self._anew)
 
     def _deal_with_record(self, task: TaskSnapshot, known: Known) -> None:

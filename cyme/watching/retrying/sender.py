@@ -112,10 +112,10 @@ class RerunSender:
             self._unanswered.append(note)
             self._reruns.set_waiting(note, is_waiting=True)  # first, as a worker may be quick
             source.send(task)
-            self.let_others_run()
+            self._let_others_run()
         self._take_answers(source)
 
-    def let_others_run(self) -> None:
+    def _let_others_run(self) -> None:
         if self._clock.monotonic() - self._yielded_at >= SLICE_S:
             gevent.sleep(YIELD_S)
             self._yielded_at = self._clock.monotonic()
