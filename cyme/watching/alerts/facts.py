@@ -8,6 +8,7 @@ living branch in a rendezvous hash.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Final
 
 from msgspec import Struct, field
@@ -119,6 +120,7 @@ class OwnFindings:
         self._sources = sources
         self._book = book
         self._records = sources.records
+        self._has_checked = cache(sources.has_checked)  # hundreds of alerts may have one app
         self._me = sources.records.branch_id
         self._rows = {(row.app, row.name): row for row in sources.queues()}
         # If applications reach one URL in several ways, a way that works counts. If a broker has
@@ -147,7 +149,7 @@ class OwnFindings:
             return Unseen.ELSEWHERE
         # The diagnosis keeps a finding that it cannot check, but a restart forgets those.
         is_forgotten = key.kind in _DIAGNOSED and self._book.is_resumed(key)
-        if is_forgotten and not self._sources.has_checked(key.app):
+        if is_forgotten and not self._has_checked(key.app):
             return Unseen.UNKNOWN
         return Unseen.OVER if self._can_check(key) else Unseen.UNKNOWN
 
