@@ -348,13 +348,13 @@ class TaskLedger:
 
     def totals(self, now: float) -> TaskTotals:
         """Return the task totals of the last ten minutes."""
+        counted_s = min(max(0.0, now - self._began_at), STEPS * STEP_S)
         return replace(
-            self._series.totals(now),
+            self._series.totals(now, counted_s),
             events=self.events,
             shed=self.shed,
             unreadable=self.unreadable,
             interruptions=self.interruptions,
-            counted_s=min(max(0.0, now - self._began_at), STEPS * STEP_S),
         )
 
     def is_busy(self, now: float) -> bool:

@@ -15,6 +15,7 @@ STEPS: Final = 60
 
 #: Rates cover this many steps, including the current one.
 RATE_STEPS: Final = 6
+_RATE_S_MIN: Final = 1.0
 
 _SUCCEEDED = TaskEventKind.SUCCEEDED
 _FAILED = TaskEventKind.FAILED
@@ -43,14 +44,18 @@ class TaskSeries:
         steps = map(self._steps.get, range(latest - RATE_STEPS + 1, latest + 1))
         return any(each[_SUCCEEDED] or each[_FAILED] for each in steps if each)
 
-    def totals(self, now: float) -> TaskTotals:
+    def totals(self, now: float, counted_s: float = 0.0) -> TaskTotals:
+        """Return the totals. ``counted_s`` is how long events have been counted; 0 if not known."""
         latest = int(now // STEP_S)
         steps = range(latest - STEPS + 1, latest + 1)
         counts = [self._steps.get(step, Counter()) for step in steps]
         every = sum(counts, Counter())
         lately = sum(counts[-RATE_STEPS:], Counter())
         lately_s = (RATE_STEPS - 1) * STEP_S + now % STEP_S
+        if counted_s:  # the time before the start has no tasks, and would dilute the rates
+            lately_s = min(lately_s, max(counted_s, _RATE_S_MIN))
         return TaskTotals(
+            counted_s=counted_s,
             rate=(lately[_SUCCEEDED] + lately[_FAILED]) / lately_s,
             failure_rate=lately[_FAILED] / lately_s,
             succeeded=every[_SUCCEEDED],

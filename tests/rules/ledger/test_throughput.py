@@ -27,6 +27,13 @@ def test_a_rate_is_that_of_the_last_minute():
     assert 0.4 < totals.failure_rate < 0.6
 
 
+def test_a_rate_leaves_out_the_time_before_the_start():
+    series = TaskSeries()
+    series.note(TaskEventKind.SUCCEEDED, NOW, 110)
+    rates = [series.totals(NOW, counted_s).rate for counted_s in (0.01, 10, 600)]
+    assert rates == [110, 11, 2]
+
+
 def test_what_is_older_than_ten_minutes_is_gone():
     series = TaskSeries()
     series.note(TaskEventKind.SUCCEEDED, NOW - STEP_S * STEPS)
