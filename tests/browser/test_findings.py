@@ -18,6 +18,22 @@ HANGS = {
 }  # fmt: skip
 
 
+def test_a_verdict_is_short_and_folds_what_cyme_cannot_know(cluster, open_page, axe):
+    page = open_page(cluster[0], "/admin/about")
+    unseen = "Cyme cannot see how 4 tasks of shop.index ended"
+    verdict = f"Nothing is stuck, but {unseen}, and 1 periodic task stopped. Checked 1 queue."
+    why = {"findings": [], "is_whole": True, "unknown": [], "verdict": verdict}
+    page.route("**/cluster/why/", lambda route: route.fulfill(json=why))
+    page.evaluate(GO, "/admin/")
+    notice = page.locator(".notice[data-kind=ok]")
+    expect(notice.locator("strong")).to_have_text("Nothing is stuck.")
+    expect(notice.locator("p")).to_have_text(["But 1 periodic task stopped.", "Checked 1 queue."])
+    expect(notice.get_by_text(unseen)).to_be_hidden()
+    notice.get_by_text("What Cyme does not know").click()
+    expect(notice.get_by_text(unseen)).to_be_visible()
+    assert barriers(page, axe) == []
+
+
 @pytest.mark.parametrize("phone", [False, True])
 def test_a_finding_is_one_line_that_opens_and_has_an_id_once(cluster, open_page, axe, phone):
     page = open_page(cluster[0], "/admin/about", phone=phone)

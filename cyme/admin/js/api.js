@@ -18,6 +18,11 @@
 export const PREFIX = new URL(import.meta.url).pathname.replace(/\/admin\/static\/.*/, "");
 
 const TIMEOUT_MS = 30_000;
+export const CONDITION_FAILED = 412;
+const CHANGED = {
+  title: "Nothing was saved",
+  detail: "Another user has changed or deleted this since you opened it. Open it again to see that change.",
+};
 
 const VALUE_FIELDS = ["args", "kwargs", "result", "options"];
 /** Most replies have no value with a number, and a reviver makes parsing several times as slow. */
@@ -54,6 +59,8 @@ function withPlainFigures(data) {
 const REMEDIES = {
   list: (/** @type {Schema.Remedy} */ { name }) => `See the list of ${name}`,
   "list-running": () => "The list of tasks shows the running tasks",
+  "list-task-names": (/** @type {Schema.Remedy} */ { app }) => `'cyme describe app ${app}' lists the registered tasks`,
+  "create-limit": () => "You can create it on the screen of its app",
   "create-app": () => "You can create it under Apps",
   "declare-queue": () => "you can declare it under Queues",
   "create-schedule": () => "You can create it under Schedules",
@@ -133,7 +140,7 @@ class Api {
       if (clock.signal.aborted) {
         throw new Problem({
           title: "No answer",
-          detail: "The branch did not answer in time. The request may still take effect; check before trying again.",
+          detail: "Cyme did not answer in time. The request may still take effect; check before trying again.",
         });
       }
       throw error;
@@ -165,10 +172,8 @@ class Api {
     } catch (error) {
       if (error.name === "AbortError" || signal?.aborted) throw error;
       throw new Problem({
-        title: "The branch cannot be reached",
-        detail:
-          "The branch that serves this page does not answer. It may be restarting. " +
-          "The page reconnects automatically.",
+        title: "Cyme cannot be reached",
+        detail: "It does not answer, and may be restarting. The page reconnects automatically.",
       });
     }
     const missing = response.headers.get("Cyme-Missing-Branches");
@@ -187,16 +192,14 @@ async function read(/** @type {Response} */ response) {
   return type.includes("json") ? parseReply(text) : text;
 }
 
+/** The title of the API's problem only restates its status, so the page leaves it out. */
 async function problemOf(/** @type {Response} */ response) {
+  const { status } = response;
+  if (status === CONDITION_FAILED) return new Problem({ ...CHANGED, status });
   try {
-    const problem = await response.json();
-    return new Problem({ ...problem, status: response.status });
+    return new Problem({ ...(await response.json()), title: "", status });
   } catch {
-    return new Problem({
-      status: response.status,
-      title: `HTTP ${response.status}`,
-      detail: `The branch answered with status ${response.status} and did not say why.`,
-    });
+    return new Problem({ status, detail: "The server gave no reason. A proxy before Cyme may have answered." });
   }
 }
 

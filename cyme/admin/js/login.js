@@ -91,11 +91,11 @@ export function loginView(
           h(
             "p",
             {},
-            "The first start of a branch wrote an administrator's token into ",
+            "At its first start, Cyme wrote an administrator's token into ",
             h("code", {}, "admin.token"),
-            " in the branch's directory.",
+            " in its directory.",
           ),
-          h("p", {}, "The branch's administrator can create more:"),
+          h("p", {}, "An administrator can create more:"),
           h("pre", {}, h("code", {}, "cyme-branch token create NAME --role operator")),
           h(
             "p",

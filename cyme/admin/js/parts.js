@@ -12,6 +12,7 @@
    toneOf("running")          its tone
    notice({ kind: "info" | "warn" | "error", title, body, actions })
    empty({ icon, title, body, command, actions })      the empty state of a screen; command: one to copy
+   foldedList(title, texts)   a list that its title opens; null without texts
    failed(error, retry)       a load error with a retry button
    facts([["Branch", node], ...])               a list of names and values
    liveFacts([["Load", () => value, () => signature], ...])      the same, updatable: { node, update() };
@@ -203,6 +204,12 @@ export function empty({ icon: symbol = "about", title, body = "", command = "", 
     Boolean(command) && code(command, { copy: true }),
     actions.length > 0 && h("div", { class: "empty-actions" }, actions),
   );
+}
+
+export function foldedList(title, /** @type {string[]} */ texts) {
+  if (!texts.length) return null;
+  const items = texts.map((text) => h("li", {}, text));
+  return h("details", {}, h("summary", {}, title), h("ul", { class: "evidence" }, items));
 }
 
 export function failed(error, retry) {

@@ -31,8 +31,8 @@ const things = (name, label, key, words) =>
   });
 
 const SCREENS = [
-  screen("overview", "Overview", "o", "Cluster"),
-  screen("branches", "Branches", "b", "Cluster"),
+  screen("overview", "Overview", "o", "Status"),
+  screen("branches", "Branches", "b", "Status"),
   things("apps", "Apps", "a", 1),
   things("workers", "Workers", "r", 1),
   things("instances", "Instances", "i", 1),

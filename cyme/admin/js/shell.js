@@ -212,7 +212,7 @@ export class Shell {
           h(
             "p",
             { class: "quiet" },
-            "This branch treats its own user and root as operators. " +
+            "Cyme treats its own user and root as operators. " +
               "Log in as an administrator to choose code and create tokens.",
           ),
         session.isLoggedIn
@@ -415,7 +415,7 @@ const STATUS_HINTS = {
   connecting: "The page is connecting to the event stream.",
   live: "The page receives changes as they happen.",
   polling: "The event stream is not available, so the page polls every few seconds.",
-  lost: "The branch does not answer. The page keeps trying.",
+  lost: "Cyme does not answer. The page keeps trying.",
 };
 
 let route = (_how) => {};

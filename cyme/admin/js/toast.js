@@ -63,7 +63,7 @@ toast.problem = (/** @type {Partial<import("./api.js").Problem>} */ error, title
   if (error?.name === "AbortError") return () => {};
   const errors = (error?.errors ?? []).map((each) => `${each.parameter}: ${each.detail}`).join("; ");
   const detail = errors || error?.detail || error?.message || "";
-  return toast(title ?? error?.title ?? "That did not work", {
+  return toast(title || error?.title || "That did not work", {
     kind: "error",
     detail: detail === title ? "" : detail,
   });

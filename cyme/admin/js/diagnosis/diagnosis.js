@@ -8,7 +8,7 @@
 import { openDialog } from "../widgets/dialog.js";
 import { h, refill } from "../dom.js";
 import { findingList } from "./findings.js";
-import { failed, notice } from "../parts.js";
+import { failed, foldedList, notice } from "../parts.js";
 import { poll, waiting } from "../widgets/waiting.js";
 
 /** A remedy gets this long to take effect before the diagnosis is repeated. */
@@ -72,21 +72,7 @@ function renderDiagnosis(/** @type {Schema.DiagnosisReply} */ diagnosis, /** @ty
     taskState && taskState !== summary ? h("p", {}, taskState) : null,
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     muted.length > 0 && findingList(muted, context, done),
-    textList("Could not be checked", unknown, true),
-    textList("Ruled out", ruledOut, false),
+    foldedList("Could not be checked", unknown),
+    foldedList("Ruled out", ruledOut),
   ];
-}
-
-function textList(title, texts, isOpen) {
-  if (!texts.length) return null;
-  return h(
-    "details",
-    { open: isOpen },
-    h("summary", {}, title),
-    h(
-      "ul",
-      { class: "evidence" },
-      texts.map((text) => h("li", {}, text)),
-    ),
-  );
 }

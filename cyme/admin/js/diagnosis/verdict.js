@@ -3,11 +3,12 @@
    const verdict = verdictPanel(context);   verdict.node   verdict.update()   verdict.destroy() */
 
 import { h, refill, write } from "../dom.js";
-import { notice, panel } from "../parts.js";
+import { foldedList, notice, panel } from "../parts.js";
 
 /** A diagnosis asks every worker, so it repeats rarely, and sooner only after a change. */
 const PERIOD_MS = 20_000;
 const SOON_MS = 3_000;
+const NOT_KNOWN = "What Cyme does not know";
 
 export function verdictPanel(/** @type {Context} */ context) {
   const { api, live, signal } = context;
@@ -57,13 +58,13 @@ export function verdictPanel(/** @type {Context} */ context) {
     attention.classList.toggle("alerts", found.length > 0);
     write(attention.querySelector("h2"), found.length ? "Needs attention" : "Muted");
     summary.hidden = found.length > 0 && isWhole;
-    // The first sentence is the answer, and the second is what it rests on.
-    const [title, body] = verdict.split(/(?<=\.) /);
+    const wasOpen = summary.querySelector("details")?.open;
     refill(summary, [isWhole, isWhole || unknown, verdict], () =>
       isWhole
-        ? notice({ kind: "ok", title, body })
-        : notice({ kind: "warn", title: "Not everything could be checked", body: unknown.join("; ") }),
+        ? calmNotice(verdict)
+        : notice({ kind: "warn", title: "Not everything could be checked", body: foldedList(NOT_KNOWN, unknown) }),
     );
+    if (wasOpen) summary.querySelector("details")?.setAttribute("open", "");
   };
   const update = () => {
     const before = signature;
@@ -75,6 +76,21 @@ export function verdictPanel(/** @type {Context} */ context) {
     clearTimeout(timer);
   };
   return { node: h("div", { class: "stack" }, summary, attention), update, destroy };
+}
+
+/** A verdict without a finding reads "ANSWER, but CLAUSE, and CLAUSE. BASIS", or "ANSWER. BASIS". */
+function calmNotice(/** @type {string} */ verdict) {
+  const [, answer, reservations, basis] = /^(.*?)(?:, but (.*))?\. ([^.]*\.)$/s.exec(verdict) ?? [];
+  if (!answer) return notice({ kind: "ok", title: verdict });
+  const clauses = reservations?.split(", and ") ?? [];
+  const unknown = clauses.filter((clause) => clause.startsWith("Cyme cannot "));
+  const known = clauses.filter((clause) => !unknown.includes(clause));
+  const body = [
+    known.length > 0 && h("p", {}, `But ${known.join(", and ")}.`),
+    h("p", {}, basis),
+    foldedList(NOT_KNOWN, unknown),
+  ];
+  return notice({ kind: "ok", title: `${answer}.`, body });
 }
 
 /** Returns a text that changes when the stream reports something that may change the diagnosis. */

@@ -205,7 +205,7 @@ function runFields(/** @type {Schema.ScheduleReply} */ before) {
       type: "select",
       options: MISSED,
       value: before?.missed ?? "once",
-      hint: "Runs that no branch could send on time.",
+      hint: "Runs that Cyme could not send on time.",
     }),
     overlap: field({
       name: "overlap",

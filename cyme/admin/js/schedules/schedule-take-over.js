@@ -50,7 +50,7 @@ export async function takeOver(
       h(
         "p",
         { class: "lead" },
-        "The branches send the application's periodic tasks, from its beat_schedule or from the " +
+        "Cyme sends the application's periodic tasks, from its beat_schedule or from the " +
           "tables of django-celery-beat. Stop Celery beat first, or each task is sent twice.",
       ),
       choice.node,

@@ -3,6 +3,7 @@
 import { PREFIX } from "../api.js";
 import { h } from "../dom.js";
 import { facts, link, panel, screenHead } from "../parts.js";
+import { showsBranches } from "../screens.js";
 import { keyList, keyTable } from "../widgets/key-list.js";
 
 export async function mount(root, /** @type {Context} */ { live, session, href }) {
@@ -39,11 +40,12 @@ export async function mount(root, /** @type {Context} */ { live, session, href }
           { title: "This page" },
           facts([
             ["Version", `Cyme ${session.version}`],
-            ["Served by", link(session.branch, href("branches", session.branch))],
+            showsBranches() && ["Served by", link(session.branch, href("branches", session.branch))],
             session.broker ? ["Broker", session.broker] : ["Cluster", session.cluster],
             ["You", session.open && !session.isLoggedIn ? "local operator" : `${session.name} (role: ${session.role})`],
           ]),
-          h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),
+          showsBranches() &&
+            h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),
         ),
         panel(
           { title: "Other interfaces" },

@@ -40,12 +40,12 @@ class AlertsScreen {
       : button("Log in to add a target", { icon: "tokens", run: context.logIn });
     const history = link("Earlier alerts", href("events", { kind: "alert.*" }), { class: "button small" });
     root.append(
-      screenHead({ title: "Alerts", lead: "The alerts of the cluster, and where they are sent.", actions: [add] }),
+      screenHead({ title: "Alerts", lead: "The alerts that fire now, and where they are sent.", actions: [add] }),
       panel(
         { title: "Firing", actions: [link("Causes and remedies", href(), { class: "button small" }), history] },
         this.#firing,
       ),
-      panel({ title: "Targets", note: "All branches use the same targets." }, this.#targets, this.#answers),
+      panel({ title: "Targets", note: "Each of them gets all alerts." }, this.#targets, this.#answers),
       panel({ title: "Mutes", note: "What they cover is not sent." }, this.#mutes),
     );
     this.update();
@@ -206,7 +206,7 @@ class AlertsScreen {
 
   async #delete(/** @type {Schema.AlertTargetReply} */ { name }) {
     const { api } = this.#context;
-    const body = "The cluster sends no more alerts to this target.";
+    const body = "Cyme sends no more alerts to this target.";
     if (!(await confirm({ title: `Delete ${name}?`, body, action: "Delete", danger: true }))) return;
     await api.delete(api.path(...PATH, name));
     toast(`${name} is deleted`);

@@ -32,6 +32,7 @@ const KINDS = [
   "alert",
   "cluster",
 ];
+const OF_HOSTING = ["instance", "command", "branch", "cluster"];
 const SINCE = [
   ["", "Any time"],
   ["3600", "The last hour"],
@@ -208,7 +209,7 @@ class EventsScreen {
     this.#root.append(
       screenHead({
         title: "Events",
-        lead: "Every change in the cluster, with its reason and its author. The list is live.",
+        lead: "Every change, with its reason and its author. The list is live.",
         actions: [
           this.news,
           this.pause,
@@ -432,7 +433,8 @@ function matchesKind(kind, wanted) {
 }
 
 function kindOptions(chosen) {
-  return [["", "All kinds"], ...new Set([...KINDS.map((kind) => `${kind}.*`), chosen].filter(Boolean))];
+  const kinds = KINDS.filter((kind) => showsBranches() || !OF_HOSTING.includes(kind));
+  return [["", "All kinds"], ...new Set([...kinds.map((kind) => `${kind}.*`), chosen].filter(Boolean))];
 }
 
 function offer(select, all, names, chosen) {

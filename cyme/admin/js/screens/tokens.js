@@ -3,6 +3,7 @@
 import { confirm, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
 import { badge, button, code, empty, failed, notice, screenHead, time } from "../parts.js";
+import { showsBranches } from "../screens.js";
 import { createTable } from "../table/table.js";
 import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
@@ -23,7 +24,7 @@ export async function mount(root, /** @type {Context} */ context) {
   const { live, session, signal } = context;
   if (!session.may("admin") || session.app) {
     root.append(
-      screenHead({ title: "Tokens", lead: "Tokens control access to the cluster." }),
+      screenHead({ title: "Tokens", lead: "Tokens control access to Cyme." }),
       empty({
         icon: "tokens",
         title: "Only administrators manage tokens",
@@ -33,7 +34,7 @@ export async function mount(root, /** @type {Context} */ context) {
           session.isLoggedIn
             ? `Your token has the role ${session.role}${session.app && ` in the app ${session.app} alone`}. `
             : `You ${session.open ? "are the local operator" : `have the role ${session.role}`}. `,
-          "Log in with an admin token. At its first start, the branch wrote one into ",
+          "Log in with an admin token. At its first start, Cyme wrote one into ",
           h("code", {}, "admin.token"),
           " in its directory.",
         ),
@@ -130,16 +131,16 @@ class TokensScreen {
     this.#root.append(
       screenHead({
         title: "Tokens",
-        lead: "Tokens control access to the cluster. Revoking a token ends its sessions.",
+        lead: "Tokens control access to Cyme. Revoking a token ends its sessions.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
       session.open &&
         notice({
-          title: "The user of this branch needs no token",
+          title: "The user who runs Cyme needs no token",
           body: h(
             "p",
             {},
-            "On its own machine, that user and root are operators without one. Start the branch with ",
+            "On its own machine, that user and root are operators without one. Start Cyme with ",
             h("code", { class: "unbroken" }, "--require-token"),
             " to change that.",
           ),
@@ -269,7 +270,8 @@ class TokensScreen {
 
 function reachOf(/** @type {Schema.AnyTokenReply} */ row) {
   if (row.purpose === "join") return "joining machines";
-  const reach = row.branch ? `branch ${row.branch}` : row.app ? `app ${row.app}` : "the cluster";
+  const apps = row.app ? `app ${row.app}` : "all apps";
+  const reach = row.branch && showsBranches() ? `branch ${row.branch}` : apps;
   return row.purpose === "login" ? `one login to ${reach}` : reach;
 }
 
@@ -280,7 +282,7 @@ function showSecret(/** @type {Schema.NewClusterTokenReply} */ { name, role, tok
       notice({
         kind: "warn",
         title: "The token is shown only once",
-        body: "Copy it now, and store it as a secret. The branch stores only its hash.",
+        body: "Copy it now, and store it as a secret. Cyme stores only its hash.",
       }),
       code(token, { copy: true }),
       Boolean(warning) && notice({ kind: "warn", title: "This app is not separated from the others", body: warning }),

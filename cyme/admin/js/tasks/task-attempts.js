@@ -17,7 +17,7 @@ const CAUSES = {
   unknown: "The task ran again. No event says why.",
 };
 const FAILED = new Set(["FAILURE", "RETRY", "LOST", "REJECTED"]);
-const INCOMPLETE = "Attempts may be missing, because the history of a branch could not be read.";
+const INCOMPLETE = "Attempts may be missing, because a part of the history could not be read.";
 
 export function attemptList() {
   const list = h("ol", { class: "attempts" });

@@ -21,16 +21,10 @@
        type: "text" (default) | "number" | "url" | "select" | "checkbox" | "textarea"
        options: those of a select, as optionNodes takes them */
 
-import { Problem } from "../api.js";
+import { CONDITION_FAILED, Problem } from "../api.js";
 import { fill, h, icon, optionNodes, uniqueId } from "../dom.js";
 import { button, problemBox } from "../parts.js";
 import { toast } from "../toast.js";
-
-const CONDITION_FAILED = 412;
-const CHANGED = {
-  title: "Nothing was saved",
-  detail: "Another user has changed or deleted this since you opened the dialog. Open it again to see that change.",
-};
 
 /**
  * @typedef {{ label: string, kind?: string, run?: Function, disabled?: boolean, fields?: object,
@@ -60,7 +54,7 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
     } catch (error) {
       if (!node.open) toast.problem(error);
       else if (error.name !== "AbortError" && !showFaults(error, action)) {
-        fill(trouble, problemBox(error.status === CONDITION_FAILED ? new Problem(CHANGED) : error));
+        fill(trouble, problemBox(error));
       }
     } finally {
       isBusy = false;

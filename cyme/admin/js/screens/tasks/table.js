@@ -1,4 +1,4 @@
-/* The table of single tasks, one line each. The branch sorts them.
+/* The table of single tasks, one row each. The branch sorts them.
 
    const table = taskTable(context, { sort, sorted(sort), hide(name), search(), empty() });   sort: as "-runtime_s"
    showTasks(table, rows, live)     also leaves out the columns that would say nothing */
@@ -16,6 +16,7 @@ const ID_CHARS = 8;
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 const SORTED = ["at", "runtime_s"];
 
+const workerOf = (/** @type {Schema.SeenTaskReply} */ row) => row.instance ?? nodeOf(row);
 const stateOf = (/** @type {Schema.SeenTaskReply} */ row) => shownState(row.state, row.due_at);
 
 /** Returns for how many seconds a task has run, also if it has failed or still runs. */
@@ -64,7 +65,7 @@ export function taskTable(/** @type {Context} */ { href, go }, { sort, sorted, h
     {
       id: "instance",
       label: "Worker",
-      value: (row) => row.instance ?? nodeOf(row),
+      value: workerOf,
       hide: "medium",
       card: "none",
       render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : workerLink(nodeOf(row))),
@@ -105,9 +106,15 @@ export function showTasks(
   /** @type {Schema.SeenTaskReply[]} */ rows,
   /** @type {Live} */ live,
 ) {
+  // A column with one value for many rows leaves its room to the arguments and the outcome.
+  const isRepeated = (values) => values.length > 1 && new Set(values).size === 1;
+  const queues = rows.map((row) => row.queue);
+  const workers = rows.map(workerOf);
   const isAbsent = {
-    queue: live.queues.size < 2 || !rows.some((row) => row.queue),
+    queue: live.queues.size < 2 || !queues.some(Boolean) || isRepeated(queues),
+    instance: !workers.some(Boolean) || isRepeated(workers),
     arguments: !rows.some((row) => row.args || row.kwargs),
+    outcome: !rows.some((row) => outcomeOf(row, "")),
   };
   table.node.dataset.absent = Object.keys(isAbsent)
     .filter((column) => isAbsent[column])

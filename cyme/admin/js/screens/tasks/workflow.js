@@ -181,7 +181,7 @@ function drawing(/** @type {Schema.WorkflowReply} */ workflow, seconds, how) {
     !workflow.is_whole &&
       notice({
         kind: "warn",
-        body: "Some tasks may be missing: events were dropped, a branch does not answer, or there are over 50,000.",
+        body: "Some tasks may be missing: events were dropped, some history is away, or there are over 50,000.",
       }),
     h(
       "div",
