@@ -66,7 +66,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
     on ``ready_fd`` that it is ready.
     """
     _tune_interpreter()
-    logs.log_to_stderr(loaded.settings.loglevel)
+    logs.log_to_stderr(_log_level(loaded))
     logs.log_failures_of_greenlets(gevent.get_hub())
     close_directories_at_once()
     limit_decompression()
@@ -100,7 +100,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
         fate = fate_of(lifetimes.is_for_good)
         log_step(f"stopping; {fate}")
-        logger.info("the branch stops; %s", fate)
+        logger.info("Cyme stops; %s", fate)
     except StopAsked:
         # An earlier run may have left workers.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
@@ -111,15 +111,23 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None, apply: Apply | None = 
         # Workers may run already, and the end of their container would kill them.
         lifetimes.plan_stop(is_for_good=signals.is_for_good)
         if logs.goes_to_file():  # the caller prints it on standard error
-            logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - an expected error
+            logger.error("Cyme cannot run: %s", exc)  # noqa: TRY400 - an expected error
         raise
     except Exception as exc:  # noqa: BLE001 - the program's last handler
         return _report_bug(exc)
     finally:
         manager.stopping(fate_of(lifetimes.is_for_good))
         lifetimes.stop()
-    logger.info("the branch has stopped")
+    logger.info("Cyme has stopped")
     return 0
+
+
+def _log_level(loaded: Loaded) -> str:
+    """Return the level of the log. On a terminal, a watch shows only its banner and warnings."""
+    settings = loaded.settings
+    is_on_terminal = sys.stderr.isatty() and settings.logfile is None and not settings.detach
+    is_quiet = settings.watch and is_on_terminal and "loglevel" not in loaded.sources
+    return "WARNING" if is_quiet else settings.loglevel
 
 
 def _tune_interpreter() -> None:

@@ -97,11 +97,11 @@ class ShutdownStack:
 
 
 def log_step(step: str) -> None:
-    """Log a step at debug level, and print it if standard error is a terminal."""
+    """Log a step at debug level, and print it on a terminal unless the log is quiet."""
     if not step:
         return
     logger.debug("%s", step)
-    if sys.stderr.isatty():
+    if sys.stderr.isatty() and logger.isEnabledFor(logging.INFO):
         with suppress(OSError):  # a closed terminal must not prevent the step
             sys.stderr.write(f"... {step}\n")
             sys.stderr.flush()

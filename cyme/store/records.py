@@ -97,7 +97,7 @@ class RecordStore(RecordIndex):
     def load(self) -> None:
         self.apply(self._store.load())
         self.loaded = True
-        logger.info(
+        logger.debug(
             "Read %d apps, %d instances, %d queues, %d schedules, %d releases and %d policies",
             *(self.count(kind, deleted=False) for kind in HELD_MAX),
         )

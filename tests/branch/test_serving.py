@@ -84,6 +84,26 @@ def embedded(home, command):
     command("broker", "stop", *STATE)
 
 
+def test_a_watch_at_a_terminal_shows_its_banner_and_no_steps(home, terminal):
+    arguments = (":0", "--watch", "--broker", "redis://127.0.0.1:1/0", "-D", "watch", *STATE)
+    process = subprocess.Popen(
+        [sys.executable, "-m", "cyme", *arguments],
+        cwd=home,
+        env=environment(home),
+        stdin=terminal.theirs,
+        stdout=terminal.theirs,
+        stderr=terminal.theirs,
+        start_new_session=True,
+    )
+    try:
+        eventually(lambda: "Ctrl-C stops the watch" in terminal.text, RUN_TIMEOUT_S)
+    finally:
+        process.kill()
+        process.wait()
+    assert "... opening" not in terminal.text
+    assert " INFO " not in terminal.text
+
+
 @pytest.mark.long
 def test_a_person_at_a_terminal_sees_what_happens_and_how_to_go_on(embedded, terminal, command):
     process = subprocess.Popen(
