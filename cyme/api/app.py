@@ -201,7 +201,8 @@ def create_app(
     metrics = MetricsCollector(service, meter, authenticator, streams, measures)
     served = [
         *routes(service, streams),
-        *routes_of(MetricsResource(metrics), LoginResource(service, authenticator)),
+        *routes_of(MetricsResource(metrics, is_watch=bool(service.parts.watched_app))),
+        *routes_of(LoginResource(service, authenticator)),
     ]
     description = DescriptionResource(list(served))
     if extension is not None:

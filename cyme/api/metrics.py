@@ -27,8 +27,9 @@ _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"
 
 
 class MetricsResource:
-    def __init__(self, collector: MetricsCollector) -> None:
+    def __init__(self, collector: MetricsCollector, *, is_watch: bool) -> None:
         self._collector = collector
+        self._is_watch = is_watch
 
     @operation("Show the metrics of a branch", "GET /metrics", content={TEXT_FORMAT: str})
     def show_metrics(self, req: ApiRequest) -> None:
@@ -42,7 +43,7 @@ class MetricsResource:
 
     @operation("Generate a Grafana dashboard", "GET /metrics/dashboard")
     def show_dashboard(self, req: ApiRequest) -> Mapping[str, Any]:
-        return dashboard()
+        return dashboard(is_watch=self._is_watch)
 
 
 class Meter:

@@ -8,7 +8,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families
 
 from cyme.api.metering import collector
-from cyme.api.metering.dashboard import PANELS
+from cyme.api.metering.dashboard import PANELS, dashboard
 from cyme.api.metering.table import METRICS, MetricKind
 from cyme.base.greenlets import cooperation
 from cyme.brokers.measures import BrokerMeasures
@@ -305,6 +305,12 @@ def test_the_dashboard_has_a_position_for_every_panel(client):
         assert used.rated == (set() if metric.kind is MetricKind.GAUGE else {sample}), target
         bounds = {"le"} if metric.kind is MetricKind.HISTOGRAM else set()
         assert used.labels <= {*metric.labels, *TARGET_LABELS, *bounds}, target
+
+
+def test_the_dashboard_of_a_watch_has_no_panel_of_instances_or_branches():
+    panels = dashboard(is_watch=True)["panels"]
+    assert "Waiting tasks" in [each["title"] for each in panels]
+    assert not re.search("(?i)instances|cyme_instance|branch|cluster", str(panels))
 
 
 def scraper(branch, app=None, **options):

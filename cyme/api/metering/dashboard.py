@@ -21,13 +21,14 @@ class Panel(Struct, frozen=True):
     """A time series panel. ``queries`` maps each legend to a PromQL query.
 
     ``stacks`` stacks the lines, and ``unit`` is a Grafana unit. In a query, ``[]`` stands for
-    Grafana's rate interval.
+    Grafana's rate interval. ``is_of_hosting`` marks a panel that a watch has no use for.
     """
 
     title: str
     unit: str
     queries: Mapping[str, str]
     stacks: bool = False
+    is_of_hosting: bool = False
 
 
 _RUNTIME = "sum by (le, name) (rate(celery_task_runtime_bucket[]))"
@@ -60,16 +61,19 @@ PANELS: Final = (
     Panel("Consumers", "short",
           {"{{queue_name}}": "max by (queue_name) (celery_active_consumer_count)"}),
     Panel("Instances by state", "short",
-          {"{{state}}": "sum by (state) (cyme_instances)"}, stacks=True),
+          {"{{state}}": "sum by (state) (cyme_instances)"}, stacks=True, is_of_hosting=True),
     Panel("Alerts", "short", {"{{kind}}": "sum by (kind) (cyme_alerts)"}, stacks=True),
     Panel("Worker restarts", "ops",
-          {"{{instance}}": "sum by (instance) (rate(cyme_restarts_total[]))"}),
+          {"{{instance}}": "sum by (instance) (rate(cyme_restarts_total[]))"}, is_of_hosting=True),
     Panel("CPU usage of workers", "none",
-          {"{{instance_name}}": "topk(20, sum by (app, instance_name) (cyme_instance_cpu_cores))"}),
+          {"{{instance_name}}": "topk(20, sum by (app, instance_name) (cyme_instance_cpu_cores))"},
+          is_of_hosting=True),
     Panel("Memory of workers", "bytes",
           {"{{instance_name}}":
-              "topk(20, sum by (app, instance_name) (cyme_instance_used_memory_bytes))"}),
-    Panel("Branches", "short", {"{{state}}": "max by (state) (cyme_cluster_members)"}),
+              "topk(20, sum by (app, instance_name) (cyme_instance_used_memory_bytes))"},
+          is_of_hosting=True),
+    Panel("Branches", "short",
+          {"{{state}}": "max by (state) (cyme_cluster_members)"}, is_of_hosting=True),
     Panel("Event loop lag", "s",
           {"{{instance}}": "max by (instance) (cyme_hub_lag_seconds)"}),
     Panel("Request latency", "s", {
@@ -78,13 +82,14 @@ PANELS: Final = (
     }),
     Panel("Requests", "reqps",
           {"{{status}}": "sum by (status) (rate(cyme_http_requests_total[]))"}, stacks=True),
-    Panel("Memory of branches", "bytes",
+    Panel("Memory of Cyme", "bytes",
           {"{{instance}}": "max by (instance) (cyme_memory_bytes)"}),
 )  # fmt: skip
 
 
-def dashboard() -> dict[str, Any]:
+def dashboard(*, is_watch: bool) -> dict[str, Any]:
     """Return the dashboard as Grafana imports it."""
+    panels = [each for each in PANELS if not (is_watch and each.is_of_hosting)]
     return {
         "title": "Cyme",
         "uid": "cyme",
@@ -103,7 +108,7 @@ def dashboard() -> dict[str, Any]:
                 }
             ]
         },
-        "panels": [_panel(number, panel) for number, panel in enumerate(PANELS)],
+        "panels": [_panel(number, panel) for number, panel in enumerate(panels)],
     }
 
 
