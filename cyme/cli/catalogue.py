@@ -17,14 +17,14 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
     "Look": {
         "get": Entry("List apps, instances, queues, schedules, tasks, events and more."),
         "describe": Entry("Show the details of an object."),
-        "status": Entry("Show the health of the cluster and its problems."),
+        "status": Entry("Show the health of workers and queues, and their problems."),
         "why": Entry("Find out why a queue is stuck, and how to fix it."),
         "review": Entry("Name the mistakes that the traffic shows, before they do harm."),
         "stack": Entry("Show where in its code a running task is.", "why"),
         "top": Entry("Watch branches, instances and queues, live."),
         "rank": Entry("Rank tasks by time, processor time, memory or change."),
         "logs": Entry("Show the logs of workers, from all branches."),
-        "events": Entry("Show or follow the events of the cluster."),
+        "events": Entry("Show or follow what has happened, and why."),
         "watch": Entry("Monitor the workers of a broker that Cyme did not start."),
         "flower": Entry("Watch with Flower's options, API and metrics."),
         "inspect": Entry("Show the details of a watched worker.", "control"),
@@ -106,21 +106,21 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
 #: What ``cyme --help`` shows. With the rest of that help, it fits 24 lines of 80 columns.
 OVERVIEW: Mapping[str, Mapping[str, str]] = {
     "Start here": {
-        "dev": "Run this project, and reload it at each save.",
         "watch BROKER_URL": "Monitor the workers that you already run.",
-        "deploy APP --from .": "Ship this project to a cluster.",
+        "flower": "Do the same with Flower's options, API and metrics.",
         "why": "Find out why a queue is stuck, and how to fix it.",
+        "review": "Name the mistakes that the traffic shows.",
+        "retry": "Run failed tasks again.",
     },
     "Every day": {
-        "login": "Log in to a cluster.",
-        "status, top, logs": "Show the health, the load, or the workers' logs.",
-        "get, describe": "List apps, queues, tasks and more, or show one.",
-        "create, set, delete": "Change apps, instances, queues and schedules.",
-        "start, stop, restart": "Start, stop or restart workers.",
-        "scale, limit": "Set the number of workers, or limit a task's rate.",
-        "send, retry, cancel": "Send a task, run failed ones again, or cancel some.",
+        "status, get, describe": "Show the health, list tasks and more, or show one.",
+        "send, cancel, limit": "Send a task, cancel some, or limit their rate.",
         "pause, resume, purge": "Pause, resume or empty a queue.",
-        "rollback": "Undo the last deploy.",
+    },
+    "Let Cyme run the workers": {
+        "dev": "Run this project, and reload it at each save.",
+        "deploy, rollback": "Ship this project to your machines, or undo that.",
+        "scale, restart, logs": "Scale or restart the workers, or show their logs.",
     },
 }
 

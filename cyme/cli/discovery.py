@@ -46,9 +46,10 @@ class Chosen:
         """Return the URLs, or explain how to get a branch if there is none."""
         if not self.urls:
             raise CommandFailed(
-                f"There is no branch to talk to: {self.why}. Start one with 'cyme-branch'. For a "
-                "branch with its own --state-dir, give the same --state-dir or set CYME_STATE_DIR. "
-                "For any other branch, give --url (such as --url :8001) or set CYME_URL.",
+                f"Cyme was not found: {self.why}. Start it with 'cyme watch BROKER_URL' or "
+                "'cyme-branch'. If it has its own --state-dir, give the same --state-dir or set "
+                "CYME_STATE_DIR. If it runs elsewhere, give --url (such as --url :8001) or set "
+                "CYME_URL.",
                 Exit.UNREACHABLE,
             )
         return self.urls
@@ -92,7 +93,10 @@ def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
     """Return the local branches of this user's first cluster, and the reason for the choice."""
     running = _running(state_dir)
     if not running:
-        return {}, f"no branch of this user runs with the state directory {_state(state_dir)}"
+        return (
+            {},
+            f"no watch or branch of this user runs with the state directory {_state(state_dir)}",
+        )
     first = next(iter(running.values()))
     which = f", the first of {len(running)}" if len(running) > 1 else ""
     same = {url: branch for url, branch in running.items() if branch.cluster == first.cluster}

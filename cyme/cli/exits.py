@@ -62,7 +62,7 @@ _REMEDIES = {
         "tokens"
     ),
     "create-token": (
-        "'cyme-branch token create' on the branch's machine creates one, 'cyme login' stores it"
+        "'cyme-branch token create' on Cyme's machine creates one, 'cyme login' stores it"
     ),
     "name-authority": "with CYME_CA, or --ca of 'cyme context set'",
     "queue-url": "http://host/path?query",

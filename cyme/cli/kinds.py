@@ -62,7 +62,9 @@ class ResourceKind(Generic[InfoT]):
         return f"{self.singular}/{row.get(self.key)}"
 
     def columns_for(self, *, wide: bool) -> Sequence[Column[InfoT]]:
-        return [column for column in self.columns if wide or not column.wide]
+        if wide:
+            return [column._replace(optional=False) for column in self.columns]
+        return [column for column in self.columns if not column.wide]
 
     def titled(self, *titles: str) -> Sequence[Column[InfoT]]:
         return [column for column in self.columns if column.title in titles]
@@ -92,9 +94,9 @@ APPS: ResourceKind[AppInfo] = ResourceKind(
     AppInfo, "apps", "app", ("a",), "name",
     (
         column("NAME", lambda it: it.name, flexible=True),
-        number("INSTANCES", lambda it: len(it.instances)),
-        column("POOL", lambda it: it.pool),
-        Column("CONC", cells.concurrency, right=True),
+        number("INSTANCES", lambda it: len(it.instances), optional=True),
+        column("POOL", lambda it: it.pool, optional=True),
+        Column("CONC", cells.concurrency, right=True, optional=True),
         Column("BROKER", cells.broker_url, flexible=True),
         age("AGE", lambda it: it.created_at),
         column("CELERY APP", lambda it: it.celery_app, wide=True, flexible=True),
@@ -190,8 +192,8 @@ TASKS: ResourceKind[SeenTaskInfo] = ResourceKind(
         column("UUID", lambda it: it.uuid),
         column("NAME", lambda it: it.name, flexible=True),
         state(lambda it: it.state),
-        column("QUEUE", lambda it: it.queue, flexible=True),
-        Column("INSTANCE", cells.task_runner, flexible=True),
+        column("QUEUE", lambda it: it.queue, flexible=True, optional=True),
+        Column("WORKER", cells.task_runner, flexible=True, optional=True),
         age("AGE", lambda it: it.at),
         number("RUNTIME", lambda it: it.get("took_s", it.runtime_s), figures.seconds),
         column("APP", lambda it: it.app, wide=True, flexible=True),
@@ -360,7 +362,7 @@ WORKERS: ResourceKind[WorkerRow] = ResourceKind(
         column("NAME", lambda it: it.name, flexible=True),
         column("APP", lambda it: it.app, flexible=True),
         state(lambda it: it.state),
-        column("BRANCH", lambda it: it.branch, flexible=True),
+        column("BRANCH", lambda it: it.branch, flexible=True, optional=True),
         column("QUEUES", lambda it: it.queues, flexible=True),
         number("SLOTS", lambda it: it.slots),
         number("BUSY", lambda it: it.busy),

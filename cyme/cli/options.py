@@ -167,7 +167,7 @@ LEVEL = click.Choice(("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"), case_sen
 _REPLY = click.Choice(("pretty", "json"))
 
 APP = kept("-a, --app APP", "The app to work on.", type=APP_NAME)
-NOWAIT = kept("-n, --nowait", "Do not wait for a change; the branch finishes it.")
+NOWAIT = kept("-n, --nowait", "Do not wait for a change; Cyme finishes it.")
 CONNECTION = (
     kept("-u, --url URL", "The branch to talk to; separate several with commas."),
     kept("--context NAME", "The context to use for this command.", type=CONTEXT),

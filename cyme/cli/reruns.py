@@ -55,7 +55,7 @@ def ended(session: CommandSession, retries: Sequence[TaskRetryInfo]) -> Sequence
         waiting.until(session, math.inf, poll, answered_at=time.monotonic())
     if len(retries) < len(ids):
         raise CommandFailed(
-            "The branch that sent the tasks has stopped. Those that it did not send are still "
+            "Cyme has stopped while it sent the tasks. Those that it did not send are still "
             "failed; retry again.",
             Exit.FAILED,
         )

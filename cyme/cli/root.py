@@ -130,7 +130,7 @@ def _nothing_more(ctx: click.Context) -> None:
 
 root = Root(
     name=PROGRAM,
-    help="Manage clusters of Celery workers. Each machine runs one branch of Cyme.",
+    help="See what your Celery workers do, and why a queue is stuck.",
     callback=click.pass_context(_nothing_more),
     invoke_without_command=True,
     subcommand_metavar="COMMAND [ARGS]...",

@@ -18,7 +18,7 @@ from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.client.addresses import address_of
 from cyme.client.calls import DEFAULT_REQUEST_TIMEOUT_S
-from cyme.client.errors import ConnectionFailed, Timeout, Unavailable
+from cyme.client.errors import ClientError, ConnectionFailed, Timeout, Unavailable
 
 if TYPE_CHECKING:
     from cyme.cli.discovery import Chosen
@@ -131,17 +131,35 @@ class CommandSession:
         """The command's app, or None if none was named."""
         return self.given.app or (None if self.given.local else self.chosen.app)
 
+    @cached_property
+    def is_watch(self) -> bool:
+        """Whether the command talks to ``cyme watch``; False if that cannot be found out."""
+        if self.given.local:
+            return False
+        try:
+            return bool(self.client.calls.info("GET", "/admin/session").get("watches"))
+        except (ClientError, CommandFailed):
+            return False
+
     def need_app(self, argument: str | None = None) -> str:
-        """Return the app of a command's argument, or else that of ``-a`` or the default one."""
+        """Return the app of a command's argument, or else that of ``-a`` or the default one.
+
+        The only app of a watch needs no name. That of a cluster does, because a deploy of another
+        project must not replace its code.
+        """
         if argument == "":  # probably an unset shell variable
             raise BadUsage("The name of the app is empty.")
         if argument is not None:
             if self.given.app not in {None, argument}:
                 self.warn(f"--app has no effect here. The command names the app {argument}.")
             return argument
-        if self.app is None:
+        if self.app is not None:
+            return self.app
+        # An empty -a is probably an unset shell variable too.
+        names = self.client.apps.all_names() if self.given.app is None and self.is_watch else []
+        if len(names) != 1:
             raise BadUsage("Which app? Name it with -a APP, or set CYME_APP.")
-        return self.app
+        return names[0]
 
     def has_app(self, name: str) -> bool:
         """Return whether a word names an app, where the argument for the app may be left out."""

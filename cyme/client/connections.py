@@ -241,7 +241,7 @@ class _BranchConnection(HTTPConnection):
         except OSError as exc:
             self.close()
             remedies = []
-            why = f"cannot be reached: {_reason(exc)}. Is its branch running?"
+            why = f"cannot be reached: {_reason(exc)}. Is Cyme running there?"
             if isinstance(exc, ssl.SSLCertVerificationError):
                 remedies = [Remedy("name-authority")]
                 why = (
@@ -314,9 +314,7 @@ class _BranchConnection(HTTPConnection):
         if isinstance(exc, TimeoutError):
             is_read = asked.method in {"GET", "HEAD"}
             rest = (
-                "It is busy, or it hangs."
-                if is_read
-                else "The branch may still carry out the request."
+                "It is busy, or it hangs." if is_read else "Cyme may still carry out the request."
             )
             within = f"within {self.deadline.timeout_s:g} s"
             return Timeout(f"{url} did not answer {asked} {within}. {rest}", **self._about())

@@ -49,9 +49,9 @@ def register(tmp_path, url, *, id_="b1", token=ADMIN_TOKEN, cluster="default"):
 def test_explains_how_to_name_a_branch_if_it_finds_none(cli):
     assert shown(cli)["urls"] == []
     ran = cli("status", code=Exit.UNREACHABLE)
-    assert "no branch of this user runs with the state directory" in ran.err
+    assert "no watch or branch of this user runs with the state directory" in ran.err
     assert "give the same --state-dir" in ran.err
-    assert "no branch of this user" in cli("--url", "", "status", code=Exit.UNREACHABLE).err
+    assert "or branch of this user" in cli("--url", "", "status", code=Exit.UNREACHABLE).err
     assert "There is no URL in --url" in cli("--url", ",", "status", code=Exit.USAGE).err
 
 

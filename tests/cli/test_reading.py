@@ -253,7 +253,7 @@ def test_describes_what_instances_belong_to_with_the_instances(cli):
     assert printed("queue", "orders") == ["w1"]
     assert printed("branch", "branch1") == ["w1", "w2", "w3"]
     cli("delete consumer w1 orders")
-    assert cli("describe queue orders").lines[-1] == "no instance is set to consume from it"
+    assert "instance" not in cli("describe queue orders").out
 
 
 def test_what_a_lost_branch_knows_is_not_waited_for(cli, branch):
@@ -280,8 +280,8 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     )
     assert "to do" not in cli("describe queue orders").out
     for alert, hint in (
-        (AlertKind.QUEUE_UNCONSUMED, "'cyme create consumer INSTANCE orders' makes"),
-        (AlertKind.QUEUE_DEEP, "'cyme scale shop N' adds instances"),
+        (AlertKind.QUEUE_UNCONSUMED, "'cyme why orders' shows how to give it a worker"),
+        (AlertKind.QUEUE_DEEP, "'cyme why orders' shows why its tasks wait"),
     ):
         branch.alerts = (
             Alert(id="a1", kind=alert, subject="orders", app="shop", reason="so many", since=1.0),

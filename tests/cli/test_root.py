@@ -55,8 +55,8 @@ def test_the_overview_fits_one_screen_and_begins_with_the_first_steps(cli, monke
     lines = cli("--help").lines
     assert len(lines) < 24
     assert max(map(len, lines)) <= 80
-    first = lines[lines.index("Start here:") + 1 :][:4]
-    assert [line.split()[0] for line in first] == ["dev", "watch", "deploy", "why"]
+    first = lines[lines.index("Start here:") + 1 :][:5]
+    assert [line.split()[0] for line in first] == ["watch", "flower", "why", "review", "retry"]
     assert cli().lines == cli("help").lines == lines
     usages = [each for section in OVERVIEW.values() for row in section for each in row.split(", ")]
     assert {usage.split()[0] for usage in usages} <= ENTRIES.keys()

@@ -352,7 +352,7 @@ def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
 
 def test_watched_workers_are_rows_and_a_pause_names_the_plain_ones(watching, url, cli):
     row = cli("get workers").lines[1].split()
-    assert row[:8] == ["celery@box", "watched", "running", "-", "orders,all", "4", "1", "shop.pay"]
+    assert row[:7] == ["celery@box", "watched", "running", "orders,all", "4", "1", "shop.pay"]
     warned = cli("pause orders -a watched").err
     assert "celery@box cannot read the pause at the broker, so the watch keeps it up" in warned
     assert "keeps consuming" not in warned
@@ -372,6 +372,29 @@ def test_watched_workers_are_rows_and_a_pause_names_the_plain_ones(watching, url
 def test_nothing_runs_in_the_watched_app(watching, url, cli, words):
     assert "only watches celery@box" in cli(f"-a watched {words}", code=None).err
     assert watching.records.instances() == []
+
+
+def test_the_only_app_of_a_watch_needs_no_name(watching, url, cli):
+    for name in set(cli("get apps -o name").lines) - {"app/watched"}:
+        cli(f"delete {name} --yes")
+    assert "Which app?" in cli("pause", "orders", "-a", "", code=Exit.USAGE).err
+    cli("pause orders")
+    assert watching.records.app("watched").paused_queues == ("orders",)
+    cli("create app other")
+    assert "Which app?" in cli("resume orders", code=Exit.USAGE).err
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        *("status", "why", "top", "get workers", "get queues", "get apps"),
+        *("describe worker celery@box", "describe queue orders"),
+    ],
+)
+def test_a_watch_speaks_of_no_branch_instance_or_cluster(watching, url, cli, words):
+    printed = cli(words, code=None).out.lower()
+    assert printed
+    assert [each for each in ("branch", "instance", "cluster") if each in printed] == []
 
 
 def test_the_watched_app_and_its_queues_can_be_changed(watching, url, cli):
@@ -445,7 +468,7 @@ def test_a_limit_goes_by_what_a_worker_announces(branch, url, cli, app, addition
 
 
 def test_the_status_names_plain_workers_beside_instances(watching, url, cli):
-    assert cli("status", code=None).lines[1].startswith("workers    1 running, not started by")
+    assert cli("status", code=None).lines[0] == "workers    1 running: celery@box"
     watching.admin.instances.put("shop", "w1", {})
     instances, workers = cli("status", code=None).lines[1:3]
     assert (instances.split()[:2], "celery@box" in workers) == (["instances", "1"], True)
@@ -498,7 +521,7 @@ def test_status_why_and_the_lists_name_a_period_of_dropped_events(watching, flee
     assert "counts are too low" in cli("get tasks").err
     for _ in range(20):
         fleet()
-    assert "but Cyme dropped task events from" in cli("status").out
+    assert "But Cyme dropped task events from" in cli("status").out
 
 
 def test_a_prefix_goes_to_the_branch_and_keeps_the_history(cli, started):

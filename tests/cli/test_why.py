@@ -84,7 +84,8 @@ def test_an_instance_is_described_with_the_tasks_that_it_holds(cli):
 def test_a_verdict_with_a_reservation_does_not_repeat_that_nothing_is_stuck(cli, monkeypatch):
     verdict = "Nothing is stuck, but 1 worker ended without a shutdown a moment ago."
     monkeypatch.setattr(Diagnosis, "verdict", lambda *_, **__: verdict)
-    assert cli("why").lines == [verdict]
+    lines = ["Nothing is stuck.", "But 1 worker ended without a shutdown a moment ago."]
+    assert cli("why").lines == cli("status").lines[-2:] == lines
 
 
 def test_an_id_without_a_record_is_called_so_before_what_may_hold_it_up(cli, branch):

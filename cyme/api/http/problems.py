@@ -129,9 +129,7 @@ def problem_of(error: errors.CymeError) -> tuple[Problem, dict[str, str]]:
 
 def internal_problem(incident: str) -> Problem:
     """Return the problem for an internal error that is logged under the id ``incident``."""
-    detail = (
-        f"This is an internal error of the branch. Its log has the details under the id {incident}."
-    )
+    detail = f"This is an internal error of Cyme. Its log has the details under the id {incident}."
     return _problem(_KINDS[errors.CymeError], detail, id=incident)
 
 

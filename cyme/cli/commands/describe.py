@@ -78,10 +78,9 @@ _ADVICE: Mapping[kinds.ResourceKind[Any], Mapping[str, str]] = {
 }
 #: Advice for each kind of queue alert.
 _OF_QUEUES = {
-    "queue-unconsumed": "'cyme create consumer INSTANCE {0}' makes an instance consume from it, "
+    "queue-unconsumed": "'cyme why {0}' shows how to give it a worker, "
     "'cyme purge {0} -a {1}' deletes its messages",
-    "queue-deep": "'cyme why {0}' shows why; 'cyme scale {1} N' adds instances, 'cyme autoscale "
-    "INSTANCE MAX' lets one run more tasks at a time",
+    "queue-deep": "'cyme why {0}' shows why its tasks wait, and what to do",
 }
 #: Kinds whose description lists their instances.
 _WITH_INSTANCES: Sequence[kinds.ResourceKind[Any]] = (kinds.APPS, kinds.QUEUES, kinds.BRANCHES)
@@ -100,13 +99,6 @@ _SHOWN_BELOW: Mapping[kinds.ResourceKind[Any], Sequence[str]] = {
     ),
     kinds.WORKFLOWS: ("rows", "progress"),
 }
-#: Parameters that are rarely set, and are shown only then.
-_RARE = frozenset(
-    {
-        *("bundle", "default_concurrency", "disabled_additions", "masked_keys"),
-        *("own_env", "unset_env", "worker_command"),
-    }
-)
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset(
     {
@@ -116,6 +108,7 @@ _MOMENTS = frozenset(
         "since",
         "at",
         "began_at",
+        "seen_at",
         "sent_at",
         "received_at",
         "started_at",
@@ -141,7 +134,8 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
     ),
     **{name: notation.write for name, notation in NOTATIONS.items()},
     **dict.fromkeys(("uptime_s", "oldest_s", "sup_interval"), figures.age),
-    **dict.fromkeys(("heard_s", "hub_lag_s", "runtime_s", "waited_s", "cpu_s"), figures.seconds),
+    **dict.fromkeys(("heard_s", "hub_lag_s", "age_s"), figures.seconds),
+    **dict.fromkeys(("runtime_s", "took_s", "waited_s", "cpu_s"), figures.seconds),
     **dict.fromkeys(("in_rate", "out_rate"), lambda rate: f"{figures.rate(rate)}/s"),
 }
 
@@ -150,6 +144,7 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
     "describe",
     "Show the details of an object of any type that 'cyme get' lists.",
     """
+    cyme describe worker celery@web1            its queues, slots and failures
     cyme describe instance w1                   parameters, state, figures, what happened
     cyme describe app shop                      each setting, and its source
     cyme describe queue orders -a shop          with depth and rates
@@ -230,9 +225,8 @@ def _described(
     advice = _advice(kind, row)
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(AnyRow(row).app)))
-    unset = (name for name in _RARE if row.get(name) is None)
     below = (*_SHOWN_BELOW.get(kind, ()), "links")
-    yield from _members(session, {**first, **shown}, leave_out={kind.key, *below, *unset})
+    yield from _members(session, {**first, **shown}, leave_out={kind.key, *below})
     yield from _links(row.get("links") or {})
     yield from _sections(session, kind, row)
 
@@ -335,7 +329,8 @@ def _advice(kind: kinds.ResourceKind[Any], row: TypedInfo) -> str:
 def _members(
     session: CommandSession, row: Mapping[str, Any], leave_out: Set[str] = frozenset()
 ) -> Iterator[str]:
-    shown = {name: value for name, value in row.items() if name not in leave_out}
+    """Yield the fields that have a value."""
+    shown = {name: value for name, value in row.items() if name not in leave_out and text_of(value)}
     width = max((len(_label(name)) for name in shown), default=0)
     for name, value in shown.items():
         title = f"  {_label(name):{width}}"
@@ -343,7 +338,7 @@ def _members(
             yield title
             yield from (f"    {one_line(line)}" for line in value.split("\n"))
             continue
-        text = one_line(_text(name, value)) or figures.NOTHING
+        text = one_line(_text(name, value))
         paint = state_paint(text) if name == "state" else None
         yield f"{title}  {session.painted(text, paint)}"
 
@@ -409,10 +404,8 @@ def _instances(
     else:
         rows = rows_of(session, kinds.INSTANCES, row_filter)
         rows = [each for each in rows if not isinstance(row, QueueRow) or each.app == row.app]
-    # An instance without queues may still consume from it, through its application's settings.
-    nobody = "no instance is set to consume from it" if kind is kinds.QUEUES else "no instances"
-    yield "instances" if rows else nobody
     if rows:
+        yield "instances"
         yield from table(session, kinds.INSTANCES.titled(*_OF_INSTANCES), rows, indent="  ")
 
 

@@ -19,7 +19,7 @@ _LIMIT = 100
 
 @command(
     "events",
-    "Show what happened in the cluster and why, the newest last.",
+    "Show what has happened and why, the newest last.",
     """
     cyme events                                 the last hundred
     cyme events -f                              and those to come, until Ctrl-C

@@ -109,7 +109,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     "List the objects of a type. Give the type as its singular, plural or short name "
     f"(a, i, q, s, c, b, t, e).\n\nThe types are {', '.join(it.plural for it in kinds.KINDS)}.",
     """
-    cyme get instances                          all of the cluster
+    cyme get workers                            with their queues, slots and running tasks
+    cyme get instances                          the workers that Cyme runs
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
     cyme get instance w1 -o yaml
     cyme get instances -o 'jsonpath={.items[?(@.state=="running")].name}'
@@ -130,7 +131,6 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get failures --state cured             errors after which a retry succeeded; or lost
     cyme get workflows --state failed           chains, groups and chords; or running, or done
     cyme get audit --by anna --since 30d        who changed what, was refused, or read a secret
-    cyme get workers                            instances, and workers that Cyme did not start
     cyme get groups                             workers that do the same job; also at zero
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
@@ -192,10 +192,12 @@ def get(
         note_reach_of_search(session, row_filter)
     if follow:
         if kind is kinds.AUDIT:
-            raise BadUsage("The audit record cannot be watched; 'cyme events -f' shows changes.")
+            raise BadUsage(
+                "The audit record cannot be watched; 'cyme get events -f' shows changes."
+            )
         if sort:
             raise BadUsage(
-                "--watch prints changes in the order in which they happen; leave --sort out."
+                "--follow prints changes in the order in which they happen; leave --sort out."
             )
         from cyme.cli.following import watch_rows  # noqa: PLC0415 - on request
 

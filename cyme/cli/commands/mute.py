@@ -41,7 +41,7 @@ _PROBLEMS: Sequence[Column[_Problem]] = (
 
 @command(
     "mute",
-    "Mute a finding or an alert on all branches. It stays listed, sends no alert, and does not "
+    "Mute a finding or an alert. It stays listed, sends no alert, and does not "
     "fail 'cyme status'. CAUSE is the cause of a finding or the kind of an alert. Without SUBJECT, "
     "the mute covers all subjects.",
     """

@@ -11,7 +11,7 @@ import click
 
 from cyme.base.text.words import listed
 from cyme.cli import kinds, unmanaged
-from cyme.cli.commands.why import diagnose, finding_lines, muted_lines
+from cyme.cli.commands.why import diagnose, finding_lines, muted_lines, verdict_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_result, table
@@ -79,9 +79,9 @@ class _Status(NamedTuple):
 
 @command(
     "status",
-    "Show the health of the cluster and its problems. The exit code is 1 if there is a problem.",
+    "Show the health of workers and queues. The exit code is 1 if there is a problem.",
     """
-    cyme status                                 of the cluster, with its problems
+    cyme status                                 of everything, with its problems
     cyme status -a shop                         with the problems of one app
     cyme status w1 w2                           of instances: 0 if they run, 1 if one does not
     cyme status -q || mail -s 'look at cyme' me
@@ -216,13 +216,16 @@ def _branches_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
 
 
 def _lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
-    yield from _branches_lines(session, cluster)
-    yield from _workers_lines(session, cluster)
+    if not cluster.instances and cluster.branches == {"alive": 1} and session.is_watch:
+        yield _watched_line(session, cluster.unmanaged_workers)
+    else:
+        yield from _branches_lines(session, cluster)
+        yield from _workers_lines(session, cluster)
     yield from _waiting_lines(cluster)
     yield from _warning_lines(session, cluster)
     if cluster.ok:
         well = "All is well, apart from what is muted." if cluster.muted else "All is well."
-        yield session.painted(one_line(cluster.verdict or well), Paint.GOOD)
+        yield from verdict_lines(session, cluster.verdict or well, Paint.GOOD)
         yield from muted_lines(cluster.muted)
         return
     if findings := cluster.findings:
@@ -262,8 +265,13 @@ def _workers_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     if cluster.instances or not others:
         yield f"instances  {_counted(session, cluster.instances)}"
     if others:
-        states = _counted(session, Counter(others.values()))
-        yield f"workers    {states}, not started by Cyme: {one_line(listed(list(others)))}"
+        yield _watched_line(session, others, ", not started by Cyme")
+
+
+def _watched_line(session: CommandSession, workers: Mapping[str, str], remark: str = "") -> str:
+    states = _counted(session, Counter(workers.values()))
+    names = f": {one_line(listed(list(workers)))}" if workers else ""
+    return f"workers    {states}{remark}{names}"
 
 
 def _warning_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:

@@ -34,7 +34,7 @@ from cyme.client.replies.tasks import CancelledInfo
 _TASKS = click.argument("uuids", nargs=-1, metavar="[TASK]...", type=TASK)
 #: The options that select tasks.
 _FILTERS = together(
-    option("--all", "Choose all tasks of the cluster.", name="is_all"),
+    option("--all", "Choose the tasks of all apps.", name="is_all"),
     option("--state STATE", "Choose tasks in this state."),
     option("--queue NAME", "Choose tasks of this queue.", type=QUEUE),
     option("--name NAME", "Choose tasks of this name."),

@@ -26,12 +26,12 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 
 @command(
     "why",
-    "Find out why a queue, task, schedule, instance or app is stuck. Without a name, check all of "
-    "them. The exit code is 1 if something is stuck.",
+    "Find out why tasks wait or fail. SUBJECT is a queue, a task, a worker, a schedule or an app. "
+    "Without it, check everything. The exit code is 1 if something is stuck.",
     """
     cyme why                                    everything that is stuck
     cyme why -a shop                            only in one app
-    cyme why orders                             a queue; or an instance, app, schedule or task
+    cyme why orders                             only this queue
     cyme why 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     """,
 )
@@ -75,7 +75,7 @@ def _diagnosis(
         lines = [diagnosis.summary, verdict] if verdict else [diagnosis.summary]
         if verdict and verdict.startswith(diagnosis.summary.removesuffix(".")):
             lines = [verdict]  # it repeats the summary
-        yield session.painted(one_line(lines[0]), paint)
+        yield from verdict_lines(session, lines[0], paint)
         yield from map(one_line, lines[1:])
     yield from finding_lines(session, diagnosis.findings)
     yield from muted_lines(diagnosis.muted)
@@ -86,6 +86,16 @@ def _diagnosis(
         if texts:
             yield ""
             yield f"{title}: {one_line('; '.join(texts))}."
+
+
+def verdict_lines(session: CommandSession, verdict: str, paint: Paint) -> Iterator[str]:
+    """Yield the answer in colour, and its reservations below it."""
+    answer, _, reservations = one_line(verdict).partition(", but ")
+    if reservations:
+        yield session.painted(f"{answer}.", paint)
+        yield f"But {reservations}"
+    else:
+        yield session.painted(answer, paint)
 
 
 def finding_lines(session: CommandSession, findings: Sequence[FindingInfo]) -> Iterator[str]:

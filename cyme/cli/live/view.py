@@ -60,6 +60,7 @@ class Snapshot:
     tasks: TaskTotalsInfo | None = None  # rates and totals
     alerts: Sequence[AlertInfo] = ()
     at: float = 0.0  # Unix time
+    is_lone_watch: bool = False  # then it has no branches or instances to show
 
 
 def poll(session: CommandSession) -> Snapshot:
@@ -88,6 +89,7 @@ def poll(session: CommandSession) -> Snapshot:
         tasks=vitals.tasks,
         alerts=vitals.alerts,
         at=time.time(),
+        is_lone_watch=not instances and len(branches) == 1 and session.is_watch,
     )
 
 
@@ -179,6 +181,10 @@ def view_lines(
         "TROUBLE": any(row.trouble for row in queues),
     }
     of_queues = [each for each in _QUEUES if is_used.get(each.title, True)]
+    if shown.is_lone_watch:
+        return (lines + page.section(of_queues, queues, height and height - len(lines) - 2))[
+            :height
+        ]
     upper = page.section(_BRANCHES, branches, rows_max) + page.section(of_queues, queues, rows_max)
     left = None if height is None else max(2, height - len(lines) - len(upper) - 3)
     _, member, descending = SORTS[view.sort]
@@ -210,6 +216,8 @@ class _Page:
         note = "PAUSED" if view.is_paused else view.trouble
         first = f"cyme {shown.cluster} by {shown.branch}  {at}  {one_line(note)}".rstrip()
         second = f"{rates}branches {_counted(branches)}; instances {_counted(instances)}"
+        if shown.is_lone_watch:
+            second = rates.removesuffix("; ")
         lines = [self._line(first, Paint.BUSY if note else Paint.BOLD), self._line(second)]
         if view.shows_help:
             lines += map(self._line, HELP)

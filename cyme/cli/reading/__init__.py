@@ -22,7 +22,7 @@ from cyme.cli.reading.cluster import (
     read_tokens,
 )
 from cyme.cli.reading.history import read_audit
-from cyme.cli.reading.queues import read_limits, read_queues
+from cyme.cli.reading.queues import read_limits, read_listed_queues, read_queues
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.tasks import read_failures, read_periodic_tasks, read_tasks, read_workflows
 from cyme.cli.reading.workers import (
@@ -66,6 +66,8 @@ def rows_to_describe(
     if kind in _WITH_OTHER_NAMES:
         latest = rows_of(session, kind, RowFilter(limit=_SEARCHED_MAX))
         rows = [row for row in latest if str(row[kind.key]) in names]
+    elif kind is kinds.QUEUES:
+        rows = read_listed_queues(session, names)
     if not rows and kind is not kinds.AUDIT:
         rows = rows_of(session, kind, RowFilter(names=names, with_vitals=True))
     if not rows:

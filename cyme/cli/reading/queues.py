@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from cyme.cli import kinds
+from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.reading.cluster import vitals
 from cyme.cli.reading.lookup import rows_in, rows_in_apps
 from cyme.cli.reading.row_filter import RowFilter
@@ -46,6 +47,20 @@ def read_queues(session: CommandSession, row_filter: RowFilter) -> list[QueueRow
     limits = limits_at_hand(session) if rows else []
     rows = [QueueRow({**row, "limited": limited(limits, row.app, row.name)}) for row in rows]
     return _with_pauses(session, rows)
+
+
+def read_listed_queues(session: CommandSession, names: Sequence[str]) -> list[QueueRow]:
+    """Return queues by their names, also those of the list that no app has declared."""
+    try:
+        return read_queues(session, RowFilter(names=names, with_vitals=True))
+    except CommandFailed as error:
+        if error.exit_code is not Exit.NOT_FOUND:
+            raise
+        listed = read_queues(session, RowFilter(with_vitals=True))
+        rows = [row for row in listed if row.name in names]
+        if {row.name for row in rows} != set(names):
+            raise
+        return rows
 
 
 def _with_pauses(session: CommandSession, rows: list[QueueRow]) -> list[QueueRow]:

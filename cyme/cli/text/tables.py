@@ -3,6 +3,9 @@
 If the terminal is too narrow, empty columns are dropped first, and then long texts are truncated. A
 reason wraps instead, because it is the point of its table. If texts would become unreadable, more
 columns are dropped: numbers first, and names, states and reasons last.
+
+An optional column is left out if it is empty. It also makes room for the others if all rows have
+the same text in it. A table without headings keeps it, because scripts count its columns.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ Row = Mapping[str, Any]
 R = TypeVar("R")
 
 _GAP = "  "
+_EMPTY = frozenset({NOTHING, "0"})
 #: The smallest readable widths of a row's name, a wrapped text, and any other text. If the table is
 #: still too wide, columns shrink further.
 _NAME_MIN = 16
@@ -35,6 +39,7 @@ class Column(NamedTuple, Generic[R]):
     right: bool = False  # whether it is right-aligned, for numbers
     paint: Callable[[str], Paint | None] | None = None  # the colour of a cell by its text
     folds: bool = False  # whether it wraps instead of being truncated; last column only
+    optional: bool = False  # whether it is left out where it says nothing
 
 
 class Table(Generic[R]):
@@ -72,11 +77,10 @@ class Table(Generic[R]):
             max([width, *(columns_of(row[index]) for row in cells)])
             for index, width in enumerate(self._widths)
         ]
-        if not self._is_begun and self._width is not None and _taken(self._widths) > self._width:
-            kept = self._most_useful(cells, self._width)
-            self._columns = [self._columns[i] for i in kept]
-            self._widths = [self._widths[i] for i in kept]
-            cells = [[row[i] for i in kept] for row in cells]
+        if not self._is_begun:
+            cells = self._keep(self._informative(cells), cells)
+            if self._width is not None and _taken(self._widths) > self._width:
+                cells = self._keep(self._most_useful(cells, self._width), cells)
         widths = self._narrowed()
         if self._headers and not self._is_begun:
             titles = self._line([column.title for column in self._columns], widths)
@@ -88,6 +92,25 @@ class Table(Generic[R]):
                 row[-1], *others = folded(row[-1], widths[-1])
             yield self._line(row, widths, colour=self._colour)
             yield from (self._line([""] * (len(row) - 1) + [more], widths) for more in others)
+
+    def _keep(self, kept: Sequence[int], cells: Sequence[Sequence[str]]) -> list[list[str]]:
+        """Drop all other columns, and return the remaining cells."""
+        self._columns = [self._columns[i] for i in kept]
+        self._widths = [self._widths[i] for i in kept]
+        return [[row[i] for i in kept] for row in cells]
+
+    def _informative(self, cells: Sequence[Sequence[str]]) -> list[int]:
+        """Return the indexes of all columns except the optional ones that say nothing."""
+        is_fixed = self._grows or not self._headers or not cells
+        lacks_room = self._width is not None and _taken(self._widths) > self._width
+        kept = []
+        for index, column in enumerate(self._columns):
+            texts = {row[index] for row in cells}
+            is_repeated = len(texts) == 1 and len(cells) > 1
+            says_nothing = texts <= _EMPTY or (is_repeated and lacks_room)
+            if is_fixed or not (column.optional and says_nothing):
+                kept.append(index)
+        return kept
 
     def _most_useful(self, cells: Sequence[Sequence[str]], width: int) -> list[int]:
         """Return the indexes of the most useful columns that fit at a readable width."""

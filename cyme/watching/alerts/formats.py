@@ -66,7 +66,7 @@ def body_of(alert: Mapping[str, object], form: str, target_url: str = "") -> byt
         return json.dumps(pagerduty.event_of(alert, str(subject), target_url)).encode()
     title = f"[{str(alert['state']).upper()}] {alert['kind']}: "
     title += _quoted(str(subject), form, _SUBJECT_CHARS_MAX)
-    where = f"Cluster {alert['cluster']}, branch {alert['branch']}, since {alert['since']}"
+    where = f"From {alert['cluster']} on {alert['branch']}, since {alert['since']}"
     lines = (title, _quoted(str(alert["reason"]), form, _REASON_CHARS_MAX), where)
     text = "\n".join(lines)
     if link := str(alert.get("url") or ""):

@@ -203,9 +203,7 @@ class AlertTargets(PeriodicTask):
             self._check_shared(name)
             is_new = name not in self._routes
             if is_new and sum(bool(each.url) for each in self._shared.items) >= TARGETS_MAX:
-                raise Conflict(
-                    f"A cluster has at most {TARGETS_MAX} alert targets. Delete one first."
-                )
+                raise Conflict(f"Cyme keeps at most {TARGETS_MAX} alert targets. Delete one first.")
             self.merge([AlertTarget(name=name, url=url, format=form, changed_at=self._stamp())])
         return is_new
 
@@ -243,7 +241,7 @@ class AlertTargets(PeriodicTask):
         if name.startswith(FIXED_PREFIX):
             raise Conflict(
                 f"Names that begin with {FIXED_PREFIX!r} belong to --alert-url. Change that "
-                "setting and restart the branch, or choose another name."
+                "setting and restart Cyme, or choose another name."
             )
 
     def _route(self) -> None:

@@ -377,7 +377,7 @@ class CancelRun(UseCases):
         first = sorted(usable, key=lambda uuid: not matches[uuid].node)[:limit]
         if left := len(matches) - len(first):
             why = (
-                f"A branch remembers at most {cancelled_tasks.COUNT_MAX} cancelled tasks. Cancel "
+                f"Cyme remembers at most {cancelled_tasks.COUNT_MAX} cancelled tasks. Cancel "
                 "again when the workers have discarded those, or purge the queue."
                 if limit == room
                 else f"The limit is {limit}."
@@ -400,7 +400,7 @@ class CancelRun(UseCases):
         if recent := sum(at > self._clock.wall() - cancelled_tasks.RECENT_S for at in forgotten):
             self._reports.append(
                 remark(
-                    f"To make room, branches forget {counted(recent, 'task')} cancelled within the "
+                    f"To make room, Cyme forgets {counted(recent, 'task')} cancelled within the "
                     "last day. If one of them still waits in another queue, it will run."
                 )
             )

@@ -286,7 +286,7 @@ class TaskCancelling(UseCases):
             self._selections[key] = None if forecast.unread else run.found
             return forecast
         if key not in self._selections:
-            raise Conflict("The branch no longer knows which tasks were counted. Count them again.")
+            raise Conflict("Cyme no longer knows which tasks were counted. Count them again.")
         return run.run(timeout_s, only=self._selections[key])
 
     def learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:

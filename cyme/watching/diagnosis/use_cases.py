@@ -232,7 +232,7 @@ class Diagnoses(UseCases):
         if late and not of_queue.findings:
             return _without_records(Diagnosis(), sorted(late), is_located=False)
         if not of_queue.findings:
-            raise NotFound.of("queue, task, schedule, instance or app", subject)
+            raise NotFound.of("queue, task, worker, schedule or app", subject)
         return of_queue
 
     def _of_task(

@@ -183,7 +183,7 @@ class TaskHistory:
     def in_writer(self, work: Callable[[], T]) -> T:
         """Do work on the store in its thread."""
         if self._thread is None:
-            raise Unavailable("The branch is starting or stopping.")
+            raise Unavailable("Cyme is starting or stopping.")
         self._connections.close()  # the work may remove or replace a file
         done: T | Exception = self._thread.apply(wrap_errors(Exception, work))
         if isinstance(done, Exception):

@@ -48,13 +48,13 @@ class Reason(StrEnum):
 
 
 _DETAILS: Final[dict[str, str]] = {
-    Reason.NOT_RECORDED: "no branch was connected to the broker, or the only copy was lost",
+    Reason.NOT_RECORDED: "Cyme was not connected to the broker, or the only copy was lost",
     Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
     Reason.MACHINE_LOST: "a branch failed, and its machine may not have sent its last entries",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",
-    Reason.DROPPED: "the entries came faster than the branch could store them",
+    Reason.DROPPED: "the entries came faster than Cyme could store them",
     Reason.ROWS_DROPPED: "tasks came too fast, so some successful ones are counted but not listed",
-    Reason.EVENTS_DROPPED: "task events came faster than the branch read them; counts are too low",
+    Reason.EVENTS_DROPPED: "task events came faster than Cyme read them; counts are too low",
     Reason.BROKER_DROPPED: "the broker dropped task events, probably because of a policy",
     Reason.EVENTS_LOST: "a worker ran tasks whose events did not arrive",
     Reason.EVENTS_DELAYED: "task events wait in a worker until the broker takes them",
@@ -63,7 +63,7 @@ _DETAILS: Final[dict[str, str]] = {
     Reason.EXPIRED: "entries are not kept for so long",
     Reason.EARLIER_VERSION: "an earlier Cyme did not record when it listened",
     Reason.TURNED_OFF: "the history is turned off, so only recent tasks are known",
-    Reason.WRITE_REFUSED: "SQLite refused to store the entries; the branch's log has its error",
+    Reason.WRITE_REFUSED: "SQLite refused to store the entries; Cyme's log has its error",
     Reason.NOT_LOADED: "the watch is still loading this part from its store",
 }
 

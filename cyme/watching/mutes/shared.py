@@ -7,7 +7,7 @@ from typing import Final
 
 from cyme.base.clock import Clock
 from cyme.controller.shared_list import SHARE_TIMEOUT_S, SharedList
-from cyme.errors import Conflict, NotFound
+from cyme.errors import Conflict, NotFound, Remedy
 from cyme.peers.peers import Peers
 from cyme.peers.remote import remote
 from cyme.store.group_releases import foremost_release
@@ -54,7 +54,7 @@ class SharedMutes:
                 self._change(replace(each, until=0.0, note=""))
             if sum(each.id != mute.id for each in self.lasting()) >= MUTES_MAX:
                 raise Conflict(
-                    f"A cluster has at most {MUTES_MAX} mutes. End one, or mute a cause without a "
+                    f"Cyme keeps at most {MUTES_MAX} mutes. End one, or mute a cause without a "
                     "subject."
                 )
             return self._change(mute)
@@ -64,7 +64,8 @@ class SharedMutes:
             for each in self.lasting():
                 if each.id == mute_id:
                     return self._change(replace(each, until=0.0, note=""))
-        raise NotFound.of("mute", mute_id, "It may have ended. GET /cluster/mutes/ lists them.")
+        remedy = Remedy("list", name="mutes", text="GET /cluster/mutes/ lists them")
+        raise NotFound.of("mute", mute_id, remedy, end=". It may have ended.")
 
     def share(self) -> None:
         """Exchange the mutes with the branches that lack them."""

@@ -42,8 +42,7 @@ QUEUE_POLL_TIMEOUT_S: Final = 4.0
 QUEUES_MAX: Final = 1_000
 
 _TOO_MANY = (
-    f"the branch already watches {QUEUES_MAX} other queues of this broker; ask for this queue by "
-    "name"
+    f"Cyme already watches {QUEUES_MAX} other queues of this broker; ask for this queue by name"
 )
 _NOT_YET = "it has not been checked yet"
 

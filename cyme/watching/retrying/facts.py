@@ -27,7 +27,7 @@ from cyme.worker_protocol.workflows import UNLOCK_TASK
 
 _NOT_KEPT_BY_PLAIN: Final = (
     "A plain worker keeps the messages of failed tasks only if the application has the line "
-    "'import cyme_worker.attach', or 'import cyme.inside.keep_failed_tasks'."
+    "'import cyme_worker.attach'."
 )
 
 

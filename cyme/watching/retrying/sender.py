@@ -41,7 +41,7 @@ CLAIMED_MAX: Final = 100
 
 _UNWRITTEN: Final = (
     "The task history cannot be written, so Cyme could not remember that it has sent a task anew. "
-    "The branch's log has the cause."
+    "Cyme's log has the cause."
 )
 
 

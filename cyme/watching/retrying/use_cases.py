@@ -388,7 +388,7 @@ class TaskRetries(UseCases):
         except Exception:  # the top of a greenlet
             logger.exception("running tasks again failed")
             state = RetryState.FAILED
-            reason = "an internal error; see the branch's log"
+            reason = "an internal error; see Cyme's log"
         finally:
             self._end(retry.id, state, reason, request)
         return run.refusal

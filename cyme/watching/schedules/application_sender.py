@@ -109,7 +109,7 @@ class ApplicationSender:
         self._greenlets.join(timeout=timeout_s)
         for waiting in self._waiting.values():
             for each in waiting:
-                self.unsent.refused(each.run, "the branch stopped before the application sent it")
+                self.unsent.refused(each.run, "Cyme stopped before the application sent it")
         self._greenlets.kill(block=False)
 
     def _work(self, app: str) -> None:
@@ -136,7 +136,7 @@ class ApplicationSender:
             sending = Sending(why=exc.detail[:1].lower() + exc.detail[1:].rstrip("."))
         except Exception:  # top level of a greenlet; the next run must still be sent
             logger.exception("handing a run to its application failed")
-            sending = Sending(why="internal error in the branch; its log has the traceback")
+            sending = Sending(why="internal error in Cyme; its log has the traceback")
         if not sending.id and not sending.is_declined:
             self.unsent.refused(run, sending.why)
             return

@@ -382,7 +382,7 @@ class TaskReports(UseCases):
         raise NotFound.of(
             "task",
             uuid,
-            "A branch knows a task only from worker events, and only for a limited time. "
+            "Cyme knows a task only from worker events, and only for a limited time. "
             "'cyme get tasks' names the periods that the history lacks. The "
             "result of a queued URL is at /<app>/query/<uuid>/result/.",
         )

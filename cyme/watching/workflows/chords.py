@@ -59,7 +59,7 @@ class Chords(UseCases):
 
     def app_of(self, task: WorkflowTask) -> App:
         if (app := self._records.app(task.app)) is None:
-            raise continuing.final(f"its task {task.uuid} belongs to no app of this cluster")
+            raise continuing.final(f"its task {task.uuid} belongs to no app that Cyme knows")
         return app
 
     def reopen(

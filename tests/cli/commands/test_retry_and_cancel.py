@@ -45,7 +45,7 @@ def test_a_retry_that_may_have_missed_tasks_has_done_a_part(cli, answer):
 def test_a_retry_that_its_branch_has_forgotten_is_no_success(cli, answer):
     answer(Client, "retry", [retry(state="running", ended_at=None)])
     answer(Client, "task_retries", [retry(id="another")])
-    assert "The branch that sent the tasks has stopped." in cli("retry g1", code=Exit.FAILED).err
+    assert "Cyme has stopped while it sent the tasks." in cli("retry g1", code=Exit.FAILED).err
 
 
 def test_a_workflow_with_an_unsent_task_does_not_continue(cli, answer):

@@ -26,6 +26,24 @@ def test_columns_are_as_wide_as_what_is_in_them():
     ]
 
 
+@pytest.mark.parametrize(
+    ("texts", "options", "is_shown"),
+    [
+        (("", "0"), {}, False),
+        (("", ""), {"headers": False}, True),
+        (("", ""), {"room": {}}, True),
+        (("7", "7"), {}, True),
+        (("7", "7"), {"width": 45}, False),
+        (("7", "8"), {"width": 45}, True),
+    ],
+)
+def test_an_optional_column_is_left_out_where_it_says_nothing(texts, options, is_shown):
+    columns = [COLUMNS[0], COLUMNS[1]._replace(optional=True), COLUMNS[2]]
+    rows = [{**row, "n": text} for row, text in zip(ROWS, texts, strict=True)]
+    *_, short, _ = table_lines(columns, rows, **options)
+    assert (short.split()[1] != "it") == is_shown
+
+
 @pytest.mark.parametrize("width", [80, 50, 40, 30, 24, 20])
 def test_fits_into_the_terminal(width):
     lines = list(table_lines(COLUMNS, ROWS, width=width))

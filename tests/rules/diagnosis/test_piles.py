@@ -43,7 +43,7 @@ def test_all_is_not_well_from_30_seconds_after_the_fault(fault):
 
 def test_the_doubt_has_the_figures_and_ends_when_the_pile_stops_rising():
     shop = Shop(slots=16).run(60).every("sync", 5, 40).run(30)
-    assert "the runs of sync pile up (6 are unfinished, after 2 about 20 s ago" in (
+    assert "the runs of sync pile up (6 are unfinished, up from 2 in 20 s" in (
         " ".join(shop.looks[-1].unknown)
     )
     assert is_well(shop.run(300).looks[-1])

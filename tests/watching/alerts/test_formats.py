@@ -42,7 +42,7 @@ def test_a_chat_is_recognized_by_its_url(url, form):
 def test_json_keeps_its_fields_and_adds_a_text():
     assert body("json") == ALERT | {
         "text": "[FIRING] queue-deep: orders (app shop)\n12000 messages wait\n"
-        "Cluster default, branch b1, since 2026-11-21T15:59:01Z"
+        "From default on b1, since 2026-11-21T15:59:01Z"
     }
     assert list(body("text")) == ["text"]
 

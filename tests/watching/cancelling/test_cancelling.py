@@ -157,7 +157,7 @@ def test_ids_that_still_matter_do_not_make_room_for_new_ones(town, monkeypatch):
     browser.tasks = list(mails(*"abcde"))
     done = cancel(town)
     assert (done.count, done.out_of_reach) == (3, 2)
-    assert "A branch remembers at most 3" in done.warnings[0]
+    assert "Cyme remembers at most 3" in done.warnings[0]
     for house in town:
         house.clock.advance(1.0)
     del browser.tasks[2]

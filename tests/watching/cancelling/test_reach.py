@@ -213,7 +213,7 @@ def test_only_cancels_of_tasks_that_are_gone_make_room(scene, monkeypatch):
     scene.cancelled.add({"waits": WALL_S - 2 * file.RECENT_S, "gone": WALL_S - 2, "g": WALL_S - 1})
     scene.browser.tasks = [task("waits"), task("member", groups=("g",)), task("new")]
     (warning,) = scene.cancel().warnings
-    assert "branches forget 1 task cancelled within the last day" in warning
+    assert "Cyme forgets 1 task cancelled within the last day" in warning
     assert scene.ids == {"waits", "g", "new"}
 
 

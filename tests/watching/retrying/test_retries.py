@@ -47,7 +47,7 @@ def test_requests_and_sent_tasks_are_recorded_and_counts_are_not(house, retries)
     ("fault", "reason"),
     [
         (BrokerUnavailable("it is away"), "it is away"),
-        (KeyError("hush"), "an internal error; see the branch's log"),
+        (KeyError("hush"), "an internal error; see Cyme's log"),
     ],
 )
 def test_a_failed_retry_says_why_and_leaves_the_broker_to_the_next(house, retries, fault, reason):

@@ -152,7 +152,7 @@ def piling_names(facts: Facts) -> Iterator[Doubt]:
 
 
 def _rise(pile: Pile, what: str) -> str:
-    return f"{pile.now} {what}, after {pile.before} about {duration(pile.ago_s)} ago; {ASK_AGAIN}"
+    return f"{pile.now} {what}, up from {pile.before} in {duration(pile.ago_s)}; {ASK_AGAIN}"
 
 
 def with_schedule(facts: Facts, finding: Finding) -> Finding:

@@ -213,19 +213,17 @@ def events_not_received(facts: Facts) -> Iterator[Finding | Doubt]:
                 Evidence(f"the broker answers: {outage.reason}"),
                 Evidence(f"no event has arrived for {duration(facts.age(outage.since))}"),
             ),
-            advice=f"Check the permissions of the branch's user. {_PERMISSIONS}",
+            advice=f"Check the permissions of Cyme's user. {_PERMISSIONS}",
         )
     elif outage is not None:
-        yield Doubt(f"how tasks end (the branch cannot receive their events: {outage.reason})")
+        yield Doubt(f"how tasks end (Cyme cannot receive their events: {outage.reason})")
     drops = [each for each in facts.dropped if each.reason == Reason.BROKER_DROPPED]
     if drops and facts.age(drops[-1].until) < OPEN_S:
         yield Finding(
             cause=Cause.EVENTS_MISSING,
             broker=facts.broker,
             reason=f"Cyme lacks some tasks on {facts.broker}: the broker drops their events.",
-            evidence=(
-                Evidence(f"it has dropped events from the branch's queue {drops[-1].period}"),
-            ),
+            evidence=(Evidence(f"it has dropped events from Cyme's queue {drops[-1].period}"),),
             advice="Probably a policy with max-length, max-length-bytes or message-ttl covers "
             "that queue. Exclude the names that begin with celeryev from its pattern.",
         )

@@ -69,7 +69,7 @@ def _of_loss(facts: Facts, loss: PolicyLoss) -> Finding:
 def _effect(facts: Facts, loss: PolicyLoss) -> str:
     what = "tasks that wait for a limit" if loss.is_of_lines else "copies of failed tasks"
     if loss.policy is BrokerPolicy.EXPIRES:
-        effect = f"deleted unused queues while no branch ran, so {what} may be lost"
+        effect = f"deleted unused queues while Cyme did not run, so {what} may be lost"
     elif loss.value is None:
         effect = f"drops {what}"
     elif loss.policy is BrokerPolicy.MESSAGE_TTL:
