@@ -137,7 +137,7 @@ class CommandSession:
         if self.given.local:
             return False
         try:
-            return bool(self.client.calls.info("GET", "/admin/session").get("watches"))
+            return self.client.is_watch()
         except (ClientError, CommandFailed):
             return False
 

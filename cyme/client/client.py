@@ -246,6 +246,10 @@ class Client(Apps, TaskMethods, HistoryMethods):
         """Return the cluster as the answering branch sees it."""
         return self._calls.read(ClusterInfo, "GET", "/cluster/")
 
+    def is_watch(self) -> bool:
+        """Return whether the answering process is ``cyme watch``."""
+        return bool(self._calls.info("GET", "/admin/session").get("watches"))
+
     @property
     def alert_targets(self) -> AlertTargets:
         """The chats and other URLs that alerts are sent to."""

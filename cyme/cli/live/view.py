@@ -214,7 +214,8 @@ class _Page:
             else ""
         )
         note = "PAUSED" if view.is_paused else view.trouble
-        first = f"cyme {shown.cluster} by {shown.branch}  {at}  {one_line(note)}".rstrip()
+        source = "watch" if shown.is_lone_watch else f"{shown.cluster} by {shown.branch}"
+        first = f"cyme {source}  {at}  {one_line(note)}".rstrip()
         second = f"{rates}branches {_counted(branches)}; instances {_counted(instances)}"
         if shown.is_lone_watch:
             second = rates.removesuffix("; ")
