@@ -14,8 +14,9 @@ TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class MetricsResource:
-    def __init__(self, collector: MetricsCollector) -> None:
+    def __init__(self, collector: MetricsCollector, *, is_watch: bool) -> None:
         self._collector = collector
+        self._is_watch = is_watch
 
     @operation("Show the metrics of a branch", "GET /metrics", content={TEXT_FORMAT: str})
     def show_metrics(self, req: ApiRequest) -> None:
@@ -29,4 +30,4 @@ class MetricsResource:
 
     @operation("Generate a Grafana dashboard", "GET /metrics/dashboard")
     def show_dashboard(self, req: ApiRequest) -> Mapping[str, Any]:
-        return dashboard()
+        return dashboard(is_watch=self._is_watch)
