@@ -92,7 +92,7 @@ def python(code, *words, **options):
 @pytest.mark.processes
 @pytest.mark.parametrize("words", [("watch", BROKER), ("--broker", BROKER, "flower")])
 def test_the_first_interpreter_imports_next_to_nothing(words):
-    own = {"", ".version", ".cli", ".cli.main", ".runtime", ".runtime.windows"}
+    own = {"", ".version", ".cli", ".cli.main", ".base", ".base.runtime", ".base.runtime.windows"}
     assert set(python(FIRST, *words).split()) == {f"cyme{name}" for name in own}
 
 

@@ -352,7 +352,7 @@ def test_a_worker_that_misses_one_answer_keeps_its_queues(watching):
 
 def test_watched_workers_are_rows_and_a_pause_names_the_plain_ones(watching, url, cli):
     row = cli("get workers").lines[1].split()
-    assert row[:7] == ["celery@box", "watched", "running", "orders,all", "4", "1", "shop.pay"]
+    assert row[:8] == ["celery@box", "watched", "running", "-", "orders,all", "4", "1", "shop.pay"]
     warned = cli("pause orders -a watched").err
     assert "celery@box cannot read the pause at the broker, so the watch keeps it up" in warned
     assert "keeps consuming" not in warned
@@ -391,7 +391,8 @@ def test_the_only_app_of_a_watch_needs_no_name(watching, url, cli):
         *("describe worker celery@box", "describe queue orders"),
     ],
 )
-def test_a_watch_speaks_of_no_branch_instance_or_cluster(watching, url, cli, words):
+def test_a_watch_speaks_of_no_branch_instance_or_cluster(watching, url, cli, monkeypatch, words):
+    monkeypatch.setattr("cyme.cli.environment.width_of", lambda _stream: 120)
     printed = cli(words, code=None).out.lower()
     assert printed
     assert [each for each in ("branch", "instance", "cluster") if each in printed] == []

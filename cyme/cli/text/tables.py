@@ -4,8 +4,8 @@ If the terminal is too narrow, empty columns are dropped first, and then long te
 reason wraps instead, because it is the point of its table. If texts would become unreadable, more
 columns are dropped: numbers first, and names, states and reasons last.
 
-An optional column is left out if it is empty. It also makes room for the others if all rows have
-the same text in it. A table without headings keeps it, because scripts count its columns.
+On a terminal, an optional column is left out if it is empty. It also makes room for the others if
+all rows have the same text in it. A piped table keeps it, because scripts count its columns.
 """
 
 from __future__ import annotations
@@ -77,9 +77,9 @@ class Table(Generic[R]):
             max([width, *(columns_of(row[index]) for row in cells)])
             for index, width in enumerate(self._widths)
         ]
-        if not self._is_begun:
-            cells = self._keep(self._informative(cells), cells)
-            if self._width is not None and _taken(self._widths) > self._width:
+        if not self._is_begun and self._width is not None:
+            cells = self._keep(self._informative(cells, self._width), cells)
+            if _taken(self._widths) > self._width:
                 cells = self._keep(self._most_useful(cells, self._width), cells)
         widths = self._narrowed()
         if self._headers and not self._is_begun:
@@ -99,10 +99,10 @@ class Table(Generic[R]):
         self._widths = [self._widths[i] for i in kept]
         return [[row[i] for i in kept] for row in cells]
 
-    def _informative(self, cells: Sequence[Sequence[str]]) -> list[int]:
+    def _informative(self, cells: Sequence[Sequence[str]], width: int) -> list[int]:
         """Return the indexes of all columns except the optional ones that say nothing."""
         is_fixed = self._grows or not self._headers or not cells
-        lacks_room = self._width is not None and _taken(self._widths) > self._width
+        lacks_room = _taken(self._widths) > width
         kept = []
         for index, column in enumerate(self._columns):
             texts = {row[index] for row in cells}

@@ -29,10 +29,11 @@ def test_columns_are_as_wide_as_what_is_in_them():
 @pytest.mark.parametrize(
     ("texts", "options", "is_shown"),
     [
-        (("", "0"), {}, False),
-        (("", ""), {"headers": False}, True),
-        (("", ""), {"room": {}}, True),
-        (("7", "7"), {}, True),
+        (("", "0"), {"width": 200}, False),
+        (("", "0"), {}, True),
+        (("", ""), {"width": 200, "headers": False}, True),
+        (("", ""), {"width": 200, "room": {}}, True),
+        (("7", "7"), {"width": 200}, True),
         (("7", "7"), {"width": 45}, False),
         (("7", "8"), {"width": 45}, True),
     ],
