@@ -95,10 +95,12 @@ def test_the_banner_is_shown_before_the_terminal_is_given_up(system, monkeypatch
     assert [each.shown for each in screens.values()] == list(screens)
 
 
-def test_a_step_is_shown_before_it_begins(monkeypatch):
+@pytest.mark.parametrize(("level", "shown"), [("INFO", "... binding\n"), ("WARNING", "")])
+def test_a_step_is_shown_before_it_begins(monkeypatch, caplog, level, shown):
+    caplog.set_level(level)
     monkeypatch.setattr(sys, "stderr", Screen(is_terminal=True))
     log_step("binding")
-    assert sys.stderr.shown == "... binding\n"
+    assert sys.stderr.shown == shown
 
 
 def test_a_second_signal_ends_the_process_with_its_last_words(monkeypatch):

@@ -61,7 +61,8 @@ def test_a_wish_to_stop_is_granted_between_two_steps():
 @pytest.mark.parametrize(
     ("stream", "shown"), [(Terminal(), "... one\n... undoing one\n"), (io.StringIO(), "")]
 )
-def test_steps_are_shown_on_a_terminal_alone(lifetimes, stream, shown, monkeypatch):
+def test_steps_are_shown_on_a_terminal_alone(lifetimes, stream, shown, monkeypatch, caplog):
+    caplog.set_level("INFO")
     monkeypatch.setattr(sys, "stderr", stream)
     lifetimes.step("one", lambda: None, end=lambda: None, end_title="undoing one")
     lifetimes.step("", lambda: None)
@@ -69,7 +70,8 @@ def test_steps_are_shown_on_a_terminal_alone(lifetimes, stream, shown, monkeypat
     assert stream.getvalue() == shown
 
 
-def test_all_is_stopped_though_the_terminal_was_closed(lifetimes, monkeypatch):
+def test_all_is_stopped_though_the_terminal_was_closed(lifetimes, monkeypatch, caplog):
+    caplog.set_level("INFO")
     terminal, done = Terminal(), []
 
     def fail(_text):

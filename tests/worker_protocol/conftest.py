@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 from kombu import Connection
 
-from cyme.worker_protocol.limits import amqp, amqp_lines, redis_repair, unserved, usage
+from cyme.worker_protocol.limits import amqp, amqp_lines, backoff, redis_repair, unserved
 from cyme.worker_protocol.limits.opening import session_on
 from cyme.worker_protocol.stored_rules import amqp as amqp_rules
 from cyme.worker_protocol.stored_rules import redis as redis_rules
@@ -19,7 +19,7 @@ __all__ = ["any_rabbitmq", "rabbitmq", "real_rabbitmq", "virtual_host"]
 def clock(monkeypatch):
     clock = Clock()
     clock.advance = clock.sleep  # for a wait at the imitation
-    for module in (amqp, amqp_lines, redis_repair, unserved, usage, amqp_rules, redis_rules):
+    for module in (amqp, amqp_lines, redis_repair, unserved, backoff, amqp_rules, redis_rules):
         monkeypatch.setattr(module, "time", clock)
     return clock
 
