@@ -9,7 +9,7 @@ from cyme.base.text.words import counted, does, duration, listed
 from cyme.errors import FailureKind
 from cyme.models.broker import Broker
 from cyme.models.inspection import StrayQueue
-from cyme.watching.diagnosis.rules.case import Case, Verdict
+from cyme.watching.diagnosis.rules.case import Case, CheckResult
 from cyme.watching.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.watching.diagnosis.rules.inputs import BackendFault, Facts
 from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
@@ -159,7 +159,7 @@ def broker_moved(facts: Facts) -> Iterator[Finding]:
     )
 
 
-def queue_unusable(case: Case) -> Verdict:
+def queue_unusable(case: Case) -> CheckResult:
     """The queue's node of RabbitMQ is down, or another program uses its key in Redis."""
     name = case.queue.name
     error = case.queue.error
@@ -184,7 +184,7 @@ def queue_unusable(case: Case) -> Verdict:
     return None
 
 
-def sent_elsewhere(case: Case) -> Verdict:
+def sent_elsewhere(case: Case) -> CheckResult:
     """Tasks were sent to another broker, virtual host, database or key prefix."""
     queue = case.queue
     if queue.depth and queue.consumed_at and not case.workers and not queue.consumers:

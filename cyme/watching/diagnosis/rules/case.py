@@ -272,7 +272,7 @@ class Case(Struct, frozen=True, dict=True):
 
 
 #: The result of one check of a queue: a finding, a sentence that rules a cause out, or None.
-Verdict = Finding | str | None
+CheckResult = Finding | str | None
 
 
 def cases_of(facts: Facts) -> list[Case]:

@@ -11,7 +11,7 @@ from cyme.base.text.words import counted, does, duration, listed
 from cyme.models.inspection import DEFAULT_QUEUE
 from cyme.models.status import InstanceState
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.case import Case, Verdict, names
+from cyme.watching.diagnosis.rules.case import Case, CheckResult, names
 from cyme.watching.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.watching.diagnosis.rules.inputs import Facts, QueueFacts, WorkerFacts
 from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction
@@ -148,7 +148,7 @@ def paused(facts: Facts) -> Iterator[Finding]:
         )
 
 
-def not_running(case: Case) -> Verdict:
+def not_running(case: Case) -> CheckResult:
     """All instances that should consume from the queue are stopped or fail to start."""
     if not case.workers:
         return None
@@ -190,7 +190,7 @@ def _is_coming(worker: WorkerFacts) -> bool:
     return (restarts or worker.state in _COMING) and is_in_time
 
 
-def no_consumer(case: Case) -> Verdict:
+def no_consumer(case: Case) -> CheckResult:
     """No worker consumes from the queue."""
     queue = case.queue
     if consumers := _consumers(case):

@@ -15,7 +15,7 @@ from cyme.watching.diagnosis.rules.case import (
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
-    Verdict,
+    CheckResult,
     names,
 )
 from cyme.watching.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
@@ -74,7 +74,7 @@ def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
     )
 
 
-def tasks_held(case: Case) -> Verdict:
+def tasks_held(case: Case) -> CheckResult:
     """One worker has reserved tasks that idle workers could run."""
     idle = [
         each for each in case.consuming if each.answer and each.has_free_slot and not each.tasks
@@ -172,7 +172,7 @@ def obstacle(facts: Facts, worker: WorkerFacts) -> Obstacle | None:
     return obstacle_of(workload)
 
 
-def prefetch_full(case: Case) -> Verdict:
+def prefetch_full(case: Case) -> CheckResult:
     """Tasks that wait for their ETA, or for a rate limit, leave a worker no room for others."""
     for worker in case.consuming:
         answer = worker.answer
@@ -283,7 +283,7 @@ def _full_of_limited(
     )
 
 
-def consumer_stalled(case: Case) -> Verdict:
+def consumer_stalled(case: Case) -> CheckResult:
     """A worker answers and lists the queue, and takes nothing from it."""
     if not case.waits or case.queue.depth_before == 0:
         return None

@@ -12,7 +12,7 @@ from typing import Final
 
 from cyme.base.text.words import counted, duration, listed
 from cyme.watching.diagnosis.rules.brokers import ON_A_NODE, virtual_host
-from cyme.watching.diagnosis.rules.case import Case, Verdict, more_slots
+from cyme.watching.diagnosis.rules.case import Case, CheckResult, more_slots
 from cyme.watching.diagnosis.rules.findings import TASKS_MAX, Cause, Evidence, Finding
 from cyme.watching.diagnosis.rules.inputs import Facts, TroubledTask
 from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
@@ -37,7 +37,7 @@ _ADD_WORKERS: Final = (
 )
 
 
-def queue_full(case: Case) -> Verdict:
+def queue_full(case: Case) -> CheckResult:
     """The queue has reached its ``x-max-length``."""
     queue = case.queue
     limit = case.queue.length_max
@@ -55,7 +55,7 @@ def queue_full(case: Case) -> Verdict:
     )
 
 
-def messages_expire(case: Case) -> Verdict:
+def messages_expire(case: Case) -> CheckResult:
     """Messages reach the ``x-message-ttl`` of their queue before a worker takes them."""
     queue = case.queue
     ttl_s = case.queue.ttl_s
@@ -81,7 +81,7 @@ def messages_expire(case: Case) -> Verdict:
     )
 
 
-def flushed(case: Case) -> Verdict:
+def flushed(case: Case) -> CheckResult:
     """Waiting tasks have gone when somebody emptied a database. A purge alone is meant."""
     drops = case.facts.drops
     lost = [it for it in case.progress.removals if drops.may_have_flushed(it.earlier_s, it.later_s)]
@@ -98,7 +98,7 @@ def flushed(case: Case) -> Verdict:
     )
 
 
-def lost_with_worker(case: Case) -> Verdict:
+def lost_with_worker(case: Case) -> CheckResult:
     """A worker fails repeatedly while it runs tasks of one name, and those tasks are lost."""
     for worker in case.workers:
         by_name: dict[str, list[TroubledTask]] = {}
@@ -135,7 +135,7 @@ def _occasions(tasks: Sequence[TroubledTask]) -> int:
     return bool(ages) + sum(later - earlier > _TOGETHER_S for earlier, later in pairwise(ages))
 
 
-def other_consumer(case: Case) -> Verdict:
+def other_consumer(case: Case) -> CheckResult:
     """A program that is not a Celery worker takes the tasks of Cyme's workers."""
     queue = case.queue
     others = (queue.consumers or 0) - len(case.workers)

@@ -7,7 +7,7 @@ from typing import Final
 
 from cyme.base.text.words import counted, duration
 from cyme.models.inspection import HeldTask, Holding
-from cyme.watching.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
+from cyme.watching.diagnosis.rules.case import MINUTE_S, Case, CheckResult, names
 from cyme.watching.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.watching.diagnosis.rules.inputs import TroubledTask, WorkerFacts
 from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction, ToolLine
@@ -42,7 +42,7 @@ def raising_consumer_timeout(seconds: int) -> tuple[str, str]:
     )
 
 
-def consumer_timeout(case: Case) -> Verdict:
+def consumer_timeout(case: Case) -> CheckResult:
     """RabbitMQ ended a delivery that was not acknowledged in time."""
     if not case.facts.kind.has_consumer_timeout:
         return None
@@ -86,7 +86,7 @@ def _unacknowledged(case: Case, task: HeldTask) -> str:
     return f"{task.name} has been running for {for_s} and is not acknowledged ({task.uuid})"
 
 
-def visibility_timeout(case: Case) -> Verdict:
+def visibility_timeout(case: Case) -> CheckResult:
     """The broker delivers a task again while a worker still has it."""
     if not case.facts.kind.visibility_timeout_s:
         return None
@@ -168,7 +168,7 @@ def _redelivered(case: Case, worker: WorkerFacts, task: HeldTask, deliveries: in
     )
 
 
-def task_ends_workers(case: Case) -> Verdict:
+def task_ends_workers(case: Case) -> CheckResult:
     """One task crashes each worker that takes it, or is requeued each time."""
     for task in case.facts.stranded:
         if task.deaths >= DEATHS_MAX and case.came_by(task):

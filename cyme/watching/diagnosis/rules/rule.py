@@ -8,7 +8,7 @@ from typing import TypeVar
 from msgspec import Struct, field
 
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.case import Case, Verdict, cases_of
+from cyme.watching.diagnosis.rules.case import Case, CheckResult, cases_of
 from cyme.watching.diagnosis.rules.findings import Basis, Finding
 from cyme.watching.diagnosis.rules.inputs import Facts, NameFacts
 
@@ -76,7 +76,7 @@ def unless_named(statement: Statement, *subjects: str) -> Fallback:
     return Fallback(statement, lambda it: not named.isdisjoint({it.queue, it.name}))
 
 
-def for_each_queue(*checks: Callable[[Case], Verdict]) -> Rule[Facts]:
+def for_each_queue(*checks: Callable[[Case], CheckResult]) -> Rule[Facts]:
     """Return the rule that checks each queue from which workers should consume."""
 
     def rule(facts: Facts) -> Iterator[Statement]:

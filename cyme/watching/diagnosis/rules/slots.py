@@ -17,7 +17,7 @@ from cyme.watching.diagnosis.rules.case import (
     STALLED_AFTER_S,
     STANDSTILL_S,
     Case,
-    Verdict,
+    CheckResult,
     names,
 )
 from cyme.watching.diagnosis.rules.consuming import SETTLED_S
@@ -56,7 +56,7 @@ _ENDED_MAX: Final = 20
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
 
 
-def slots_busy(case: Case) -> Verdict:
+def slots_busy(case: Case) -> CheckResult:
     """All slots are busy, and the waiting tasks will not start within a minute."""
     blocked = next((each for each in case.consuming if _is_blocked(case.facts, each)), None)
     if blocked is not None:
@@ -108,7 +108,7 @@ def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
     )
 
 
-def _all_busy(case: Case) -> Verdict:
+def _all_busy(case: Case) -> CheckResult:
     facts = case.facts
     running = [(worker, task) for worker in case.consuming for task in worker.active]
     running.sort(key=lambda each: -facts.age(each[1].began_at))
@@ -232,7 +232,7 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
     )
 
 
-def pool_stalled(case: Case) -> Verdict:
+def pool_stalled(case: Case) -> CheckResult:
     """A worker has received tasks, and its pool starts none."""
     for worker in case.consuming:
         is_idle = not worker.done_lately and all(each.began_at is None for each in worker.seen)
@@ -264,7 +264,7 @@ def _pool_stalled(
     )
 
 
-def slots_unused(case: Case) -> Verdict:
+def slots_unused(case: Case) -> CheckResult:
     """A worker runs fewer tasks than it has slots, although more wait for it."""
     for worker in case.consuming:
         answer = worker.answer

@@ -18,7 +18,7 @@ from cyme.watching.diagnosis.rules.case import (
     MINUTE_S,
     STANDSTILL_S,
     Case,
-    Verdict,
+    CheckResult,
     cases_of,
     names,
 )
@@ -59,11 +59,11 @@ _ADVICE: Final = (
 )
 
 
-def messages_dropped(case: Case) -> Verdict:
+def messages_dropped(case: Case) -> CheckResult:
     return messages_vanish(case) or tasks_dropped(case) or deliveries_unreported(case)
 
 
-def messages_vanish(case: Case) -> Verdict:
+def messages_vanish(case: Case) -> CheckResult:
     """Messages arrive in a queue and leave it, while its workers are idle."""
     workers = case.consuming
     name = case.queue.name
@@ -97,7 +97,7 @@ def messages_vanish(case: Case) -> Verdict:
     )
 
 
-def tasks_dropped(case: Case) -> Verdict:
+def tasks_dropped(case: Case) -> CheckResult:
     """Tasks are sent and leave their queue, and no worker reports them. Others may run."""
     workers = case.consuming
     queue = case.queue
@@ -133,7 +133,7 @@ def _gone(case: Case) -> list[TroubledTask]:
     return tasks if tasks and tasks[0].at_s < MINUTE_S else []
 
 
-def deliveries_unreported(case: Case) -> Verdict:
+def deliveries_unreported(case: Case) -> CheckResult:
     """A name has stopped arriving, and since then the broker delivers more than workers report."""
     facts = case.facts
     workers = names(case.consuming)
@@ -231,7 +231,7 @@ def hides_drops(case: Case) -> bool:
     return not (is_followed or case.progress.is_announced)
 
 
-def outcomes_missing(case: Case) -> Verdict:
+def outcomes_missing(case: Case) -> CheckResult:
     """Tasks that used to succeed start and leave their worker, and no event reports their end."""
     facts = case.facts
     # With the settings, Cyme checks the result backend itself.

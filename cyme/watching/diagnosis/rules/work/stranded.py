@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from cyme.base.text.words import counted, duration, listed
-from cyme.watching.diagnosis.rules.case import Case, Verdict, cases_of
+from cyme.watching.diagnosis.rules.case import Case, CheckResult, cases_of
 from cyme.watching.diagnosis.rules.findings import SHOWN_MAX, Cause, Evidence, Finding
 from cyme.watching.diagnosis.rules.inputs import Facts, TroubledTask
 from cyme.watching.diagnosis.rules.redelivery import any_limit_s
@@ -21,7 +21,7 @@ _DELAY: Final = (
 )
 
 
-def tasks_stranded(case: Case) -> Verdict:
+def tasks_stranded(case: Case) -> CheckResult:
     """A worker was killed, and Redis gives its tasks back only after a while."""
     tasks = [
         each
