@@ -13,7 +13,7 @@ from benchmarks.run import BenchmarkFailed
 from benchmarks.verdicts.plans import Change, defect_of, is_harmless
 from benchmarks.verdicts.results import ARRIVAL_S, Deploy, is_finding_due, names
 from cyme.client.events import Event
-from cyme.models.alerts import AlertKind
+from cyme.models.catalogue import NamedAlert
 from cyme.models.records import ReleaseState
 from cyme.models.releases import COMPARISON
 from cyme.values import replace
@@ -121,13 +121,13 @@ class Examiner:
 
     def _causes_of(self, alert: Event) -> Iterator[str]:
         at = alert.at.timestamp()
-        is_of_release = alert.data["alert"] == AlertKind.RELEASE_FAILED
+        is_of_release = alert.data["alert"] == Cause.RELEASE_FAILED
         for defect, began_at, ended_at in reversed(self._broken):
             # Tasks that hang also block their queues.
             is_about_it = is_of_release or defect.task in alert.reason or defect.error is None
             if is_about_it and began_at <= at <= ended_at + AFTERMATH_S:
                 yield str(defect)
-        if alert.data["alert"] in {AlertKind.BROKER_LOST, AlertKind.TASKS_NOT_RUN}:
+        if alert.data["alert"] in {NamedAlert.BROKER_LOST, NamedAlert.TASKS_NOT_RUN}:
             for fault, began_at, ended_at in reversed(self._site.incidents):
                 if not is_harmless(fault) and began_at <= at <= ended_at + AFTERMATH_S:
                     yield fault.kind

@@ -6,53 +6,19 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from cyme.models.unknown import OpenEnum
-
-
-class AlertKind(OpenEnum):
-    """The kinds of alerts, the most severe first. The subject names the affected object."""
-
-    BROKER_LOST = "broker-lost"
-    BROKER_MOVED = "broker-moved"
-    RESULT_BACKEND_LOST = "result-backend-lost"
-    DATABASE_LOST = "database-lost"
-    BRANCH_CUT_OFF = "branch-cut-off"
-    PARTITION = "partition"
-    BRANCH_FAILED = "branch-failed"
-    BRANCH_NOT_JOINED = "branch-not-joined"
-    APP_NOT_LOADING = "app-not-loading"
-    RELEASE_FAILED = "release-failed"
-    INSTANCE_DISABLED = "instance-disabled"
-    INSTANCE_UNRESPONSIVE = "instance-unresponsive"
-    QUEUE_UNCONSUMED = "queue-unconsumed"
-    QUEUE_STUCK = "queue-stuck"
-    UNMANAGED_WORKER = "unmanaged-worker"
-    TASKS_NOT_RUN = "tasks-not-run"
-    TASKS_FAILING = "tasks-failing"
-    SCALING_LIMITED = "scaling-limited"
-    QUEUE_DEEP = "queue-deep"
-    SCHEDULE_NOT_SENT = "schedule-not-sent"
-    SCHEDULE_LATE = "schedule-late"
-    SCHEDULE_FAILING = "schedule-failing"
-    SCHEDULE_DOUBLED = "schedule-doubled"
-    BEAT_DOUBLED = "beat-doubled"
-    MEMORY_GROWING = "memory-growing"
-    DISK_NEARLY_FULL = "disk-nearly-full"
-    EVENTS_MISSING = "events-missing"
-    FAILURES_NOT_KEPT = "failures-not-kept"
-    CLOCK_DIFFERS = "clock-differs"
-    ALERT_UNDELIVERED = "alert-undelivered"
+from cyme.models.catalogue import Cause, alert_kind
 
 
 class AlertKey(Struct, frozen=True):
     """Identifies the problem that an alert is about.
 
     Attributes:
+        kind: A name in ``catalogue.ALERT_KINDS``, or one that a later version has added.
         subject: The instance, queue or broker (its masked URL), or the branch. For a database, it
             is the database's branch.
     """
 
-    kind: AlertKind
+    kind: str
     subject: str
     app: str | None = None
 
@@ -70,7 +36,7 @@ class Alert(Struct, frozen=True, kw_only=True):
     """
 
     id: str
-    kind: AlertKind
+    kind: str
     subject: str
     app: str | None
     reason: str
@@ -91,9 +57,9 @@ class Alert(Struct, frozen=True, kw_only=True):
     @property
     def is_shared(self) -> bool:
         """Whether every branch that reports it gives it the same id."""
-        return self.kind is AlertKind.BRANCH_FAILED
+        return self.kind == Cause.BRANCH_FAILED
 
 
 def gravest_first(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
     """Return alerts sorted by severity, and then the newest first."""
-    return tuple(sorted(alerts, key=lambda each: (each.kind.rank, -each.since, each.subject)))
+    return tuple(sorted(alerts, key=lambda it: (alert_kind(it.kind).rank, -it.since, it.subject)))

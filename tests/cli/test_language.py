@@ -11,8 +11,9 @@ from cyme.cli.exits import Exit
 from cyme.cli.root import root
 from cyme.client.calls import Calls
 from cyme.hosting.adoption.rules.steps import Adoption
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import Cause
 from cyme.models.requests.adoptions import AdoptionState
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.workers import EarlierWorker, Process
@@ -223,7 +224,7 @@ def one_of_each(scene, cli, branch, monkeypatch, tmp_path):
                         state=AdoptionState.DONE, reason="")  # fmt: skip
     monkeypatch.setattr(branch.service.hosting.adoptions, "list", lambda: [adoption])
     branch.surveys.workers = {"celery@box": PLAIN}
-    deep = AlertKind.QUEUE_DEEP
+    deep = Cause.QUEUE_DEEP
     branch.alerts = (Alert(id="a", kind=deep, subject="orders", app="shop", reason="", since=1.0),)
     branch.clock.advance(3.0)
     branch.service.audit._file.path = tmp_path / "audit.sqlite"

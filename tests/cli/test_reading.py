@@ -11,9 +11,10 @@ import yaml
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.errors import Unavailable
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import Cause, NamedAlert
 from cyme.models.figures.vitals import QueueVitals
 from cyme.models.task_events import TaskEvent, TaskEventKind, frames_of
 from cyme.values import replace
@@ -280,8 +281,8 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     )
     assert "to do" not in cli("describe queue orders").out
     for alert, hint in (
-        (AlertKind.QUEUE_UNCONSUMED, "'cyme why orders' shows how to give it a worker"),
-        (AlertKind.QUEUE_DEEP, "'cyme why orders' shows why its tasks wait"),
+        (NamedAlert.QUEUE_UNCONSUMED, "'cyme why orders' shows how to give it a worker"),
+        (Cause.QUEUE_DEEP, "'cyme why orders' shows why its tasks wait"),
     ):
         branch.alerts = (
             Alert(id="a1", kind=alert, subject="orders", app="shop", reason="so many", since=1.0),
@@ -310,7 +311,7 @@ def test_status_reports_what_is_not_well(cli, branch):
 
 def test_status_reports_a_lost_broker_before_the_instances_that_are_unknown_for_it(cli, branch):
     put_in_state(branch, "w3", "unknown", "why")
-    lost = Alert(id="a", kind=AlertKind.BROKER_LOST, subject="mq", app=None, reason="", since=1.0)
+    lost = Alert(id="a", kind=NamedAlert.BROKER_LOST, subject="mq", app=None, reason="", since=1.0)
     branch.alerts = (lost,)
     out = cli("status", code=Exit.FAILED).out
     assert out.index("broker-lost") < out.index("w3")
@@ -331,7 +332,7 @@ def test_status_and_why_give_one_verdict(cli, branch):
     assert "consumes from orders" in cli("status", code=1).out
     branch.queue_monitor.depths = {}
     late = Alert(
-        id="a", kind=AlertKind.SCHEDULE_LATE, subject="nightly", app="shop", reason="so", since=1.0
+        id="a", kind=Cause.SCHEDULE_LATE, subject="nightly", app="shop", reason="so", since=1.0
     )
     branch.alerts = (late,)
     branch.members.change("branch2", state=BranchState.FAILED)

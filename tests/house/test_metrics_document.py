@@ -4,8 +4,8 @@ import re
 from textwrap import dedent
 
 from cyme.api.metering.table import METRICS, MetricKind
-from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.models.status import InstanceState
 from tests.house.checkout import ROOT
 from tests.promql import TARGET_LABELS, named
@@ -44,4 +44,4 @@ def test_the_rules_name_metrics_and_labels_that_there_are():
 def test_the_states_that_rules_choose_are_states():
     chosen = set(re.findall(r'(?:state|kind)="([^"]*)"', " ".join(expressions())))
     assert chosen
-    assert chosen <= {*InstanceState, *BranchState, *AlertKind}
+    assert chosen <= {*InstanceState, *BranchState, *ALERT_KINDS}

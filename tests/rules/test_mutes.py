@@ -4,7 +4,8 @@ from itertools import permutations
 
 import pytest
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.values import replace
 from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.watching.mutes.rules import (
@@ -28,7 +29,7 @@ def finding(cause, **fields):
 
 
 def alert(kind, subject, app="shop"):
-    return Alert(id="1", kind=AlertKind(kind), subject=subject, app=app, reason="first", since=0)
+    return Alert(id="1", kind=kind, subject=subject, app=app, reason="first", since=0)
 
 
 def mute(cause, subject="", **fields):
@@ -65,7 +66,7 @@ def test_a_mute_covers_a_finding_and_its_alert_alike(given, covers):
     assert is_muted(UNCONSUMED, [PAUSED], given) is covers
 
 
-@pytest.mark.parametrize("kind", AlertKind)
+@pytest.mark.parametrize("kind", ALERT_KINDS)
 def test_an_alert_and_the_finding_that_comes_from_it_are_muted_together(kind):
     of_app = kind.startswith(("app-", "release-", "scaling-"))
     one = alert(kind, "shop" if of_app else "it")

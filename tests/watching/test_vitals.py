@@ -7,10 +7,11 @@ from cyme.base.text.arguments import Unmasked
 from cyme.brokers.keys import broker_key
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
 from cyme.hosting.cluster.codec.calls import decode, encode
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.broker import BrokerStorage
+from cyme.models.catalogue import Cause
 from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.tasks import WaitingTask
@@ -137,7 +138,7 @@ def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):
     def alert(subject, since, branch):
         return Alert(
             id=f"{branch} {subject}",
-            kind=AlertKind.QUEUE_DEEP,
+            kind=Cause.QUEUE_DEEP,
             subject=subject,
             app="shop",
             reason="too many are waiting",
@@ -177,7 +178,7 @@ def test_expired_vitals_are_gathered_again_once(town):
     assert vitals.cluster() is after
 
 
-def alert_of(kind=AlertKind.QUEUE_DEEP, subject="mails", app="shop"):
+def alert_of(kind=Cause.QUEUE_DEEP, subject="mails", app="shop"):
     return Alert(id=f"{kind} {subject}", kind=kind, subject=subject, app=app, reason="", since=1.0)
 
 
@@ -246,7 +247,7 @@ def test_an_earlier_event_leader_reports_no_busy_workers(unwatched):
 
 
 def test_the_alerts_that_0_7_sends_in_other_fields_are_read(town):
-    kinds = AlertKind.PARTITION, AlertKind.RELEASE_FAILED, AlertKind.EVENTS_MISSING
+    kinds = Cause.PARTITION, Cause.RELEASE_FAILED, Cause.EVENTS_MISSING
     latest, newer, since_0_6 = ((alert_of(each),) for each in kinds)
     vitals = town["b2"].service.vitals
     share = replace(
@@ -260,7 +261,7 @@ def test_the_alerts_that_0_7_sends_in_other_fields_are_read(town):
 
 
 def test_a_kind_of_alert_of_a_later_version_is_read_as_text_and_comes_last(town):
-    sent = (alert_of("not-invented-yet"), alert_of(AlertKind.ALERT_UNDELIVERED))
+    sent = (alert_of("not-invented-yet"), alert_of(Cause.ALERT_UNDELIVERED))
     town["b2"].alerts = decode(encode(sent), tuple[Alert, ...])
     kinds = [each.kind for each in town["b1"].service.vitals.cluster().alerts]
     assert kinds == ["alert-undelivered", "not-invented-yet"]

@@ -23,8 +23,8 @@ from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.base.greenlets.cooperation import cooperatively
 from cyme.base.runtime.build import build_version
 from cyme.brokers.keys import broker_key
-from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.models.figures.histogram import Histogram
 from cyme.models.figures.vitals import BranchFigures, QueueVitals
 from cyme.models.records import Broker
@@ -179,7 +179,7 @@ def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Fam
             if (value := getattr(each, figure)) is not None:
                 totals[key] += value
         yield _family(metric, totals.items())
-    yield _values("cyme_alerts", AlertKind, figures.alerts)
+    yield _values("cyme_alerts", ALERT_KINDS, figures.alerts)
     yield _single("cyme_restarts_total", measures.restarts)
     yield _single("cyme_crashes_total", measures.crashes)
     yield _histogram("cyme_supervisor_pass_seconds", [((), measures.reconciles)])

@@ -18,8 +18,9 @@ from cyme.base.runtime.timers import timer_s
 from cyme.brokers.keys import broker_key, queues_at
 from cyme.brokers.monitors import Brokers
 from cyme.controller.application.specs import broker_of
-from cyme.models.alerts import AlertKey, AlertKind
+from cyme.models.alerts import AlertKey
 from cyme.models.application import FindApplication
+from cyme.models.catalogue import NamedAlert
 from cyme.models.figures.vitals import QueueVitals
 from cyme.models.records import App, Broker, Instance, Release, Schedule
 from cyme.models.releases import OPEN, needs_attention
@@ -32,7 +33,6 @@ from cyme.store.records import RecordStore
 from cyme.values import replace
 from cyme.watching.alerts.rules.firing import AlertBook, Unseen
 from cyme.watching.alerts.rules.incidents import stable_key
-from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
 from cyme.watching.diagnosis.rules.cluster import ClusterFacts, silent_branches
 from cyme.watching.diagnosis.rules.findings import Cause, Finding, subjects_of
 from cyme.watching.diagnosis.rules.observations import failed_release, observed
@@ -46,15 +46,15 @@ ROLLBACK_S: Final = 30.0
 #: The alert of a failed branch waits this long for the signs that it runs behind a partition.
 SIGNS_S: Final = timer_s(15.0)
 
-OF_INSTANCES: Final = CATALOGUE[Cause.INSTANCE_NOT_RUNNING].observed
+OF_INSTANCES: Final = Cause.INSTANCE_NOT_RUNNING.observed
 
 #: The owner of an instance raises these.
-_BY_OWNER: Final = {*OF_INSTANCES, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+_BY_OWNER: Final = {*OF_INSTANCES, Cause.BEAT_DOUBLED, Cause.MEMORY_GROWING}
 
-_OF_QUEUES: Final = {AlertKind.QUEUE_DEEP, AlertKind.QUEUE_UNCONSUMED}
-_OF_RUNS: Final = {AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
-_NEED_BROKER: Final = {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCALING_LIMITED}
-_DIAGNOSED: Final = {each.raises for each in CATALOGUE.values()}
+_OF_QUEUES: Final = {Cause.QUEUE_DEEP, NamedAlert.QUEUE_UNCONSUMED}
+_OF_RUNS: Final = {Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING}
+_NEED_BROKER: Final = {Cause.SCHEDULE_NOT_SENT, Cause.SCALING_LIMITED}
+_DIAGNOSED: Final = {each.raises for each in Cause}
 
 
 class Thresholds(Struct, frozen=True):
@@ -95,7 +95,7 @@ class AlertSources(Struct, frozen=True, kw_only=True):
     clock: Clock
     default_broker: Broker
     thresholds: Thresholds
-    is_schedule_known: Callable[[AlertKind, Schedule], bool]
+    is_schedule_known: Callable[[str, Schedule], bool]
     memory_growth_of: Callable[[str], str]
     of_parts: Callable[[], Iterable[Finding]]
     has_checked: Callable[[str | None], bool]
@@ -164,13 +164,13 @@ class OwnFindings:
     def _is_mine(self, key: AlertKey) -> bool:
         if key.kind in _BY_OWNER and (instance := self._records.instance(key.subject)):
             return instance.owner == self._me
-        if key.kind is AlertKind.BROKER_LOST and key.subject in self._brokers:
+        if key.kind == NamedAlert.BROKER_LOST and key.subject in self._brokers:
             return self._sources.leads(self._brokers[key.subject][0])
         if key.kind in _OF_QUEUES | _OF_RUNS and (app := self._records.app(key.app or "")):
             return (app.name, key.subject) in self._rows or self._sources.leads(
                 self._broker_of(app)
             )
-        return key.kind is not AlertKind.BRANCH_FAILED or self._is_reporter_of(key.subject)
+        return key.kind != Cause.BRANCH_FAILED or self._is_reporter_of(key.subject)
 
     def _can_check(self, key: AlertKey) -> bool:
         kind = key.kind
@@ -249,7 +249,7 @@ class OwnFindings:
         for finding in silent_branches(facts):
             [branch] = subjects_of(finding)
             is_early = 0 <= now - (finding.since or 0.0) < SIGNS_S
-            is_due = not is_early or self._book.is_open(AlertKey(AlertKind.BRANCH_FAILED, branch))
+            is_due = not is_early or self._book.is_open(AlertKey(Cause.BRANCH_FAILED, branch))
             if finding.is_certain and is_due and self._is_reporter_of(branch):
                 yield finding
 
@@ -266,7 +266,7 @@ class OwnFindings:
                 continue
             waiting = "1 message waits" if row.depth == 1 else f"{row.depth} messages wait"
             threshold = self._sources.thresholds.of(row.name)
-            deep = AlertKey(AlertKind.QUEUE_DEEP, row.name, row.app)
+            deep = AlertKey(Cause.QUEUE_DEEP, row.name, row.app)
             most = threshold * (SHALLOW_PART if self._book.is_open(deep) else 1)
             if threshold and row.depth > most:
                 reason = f"{waiting}, more than the threshold of {threshold}"

@@ -16,13 +16,14 @@ from typing import Final
 from cyme.base.greenlets.cooperation import give_way
 from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.base.runtime.timers import timer_s
-from cyme.models.alerts import Alert, AlertKey, AlertKind
+from cyme.models.alerts import Alert, AlertKey
+from cyme.models.catalogue import ALERT_KINDS, NamedAlert
 from cyme.store.journal.event import EventFilter
 from cyme.store.journal.log import Journal
 from cyme.values import replace
 from cyme.watching.alerts.copies import AlertCopies
 from cyme.watching.alerts.facts import OF_INSTANCES, AlertSources, OwnFindings, stable_key_of
-from cyme.watching.alerts.rules.firing import ALERTS_MAX, DELAYS, AlertBook, AlertState, Notice
+from cyme.watching.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
 from cyme.watching.alerts.rules.incidents import Incidents
 from cyme.watching.alerts.rules.links import link_to
 from cyme.watching.alerts.stored import StoredAlerts
@@ -37,9 +38,7 @@ ALERT_CHECK_PERIOD_S: Final = timer_s(5.0)
 STALLED_AFTER_S: Final = 60.0
 
 #: While one of these holds, Cyme may miss a problem, or fail to report it.
-_BLINDING: Final = frozenset(
-    {AlertKind.BROKER_LOST, AlertKind.DATABASE_LOST, AlertKind.ALERT_UNDELIVERED}
-)
+_BLINDING: Final = frozenset({NamedAlert.BROKER_LOST, Cause.DATABASE_LOST, Cause.ALERT_UNDELIVERED})
 
 
 class AlertMonitor(PeriodicTask):
@@ -94,16 +93,16 @@ class AlertMonitor(PeriodicTask):
         event_filter = EventFilter(kinds=("alert.*",), branches=(self._me,))
         open_alerts: dict[object, Alert] = {}
         for event in self._journal.find(event_filter, ALERTS_MAX):
-            kind = event.data.get("alert")
+            kind = str(event.data.get("alert"))
             alert_id = str(event.data.get("id"))
             if event.kind == f"alert.{AlertState.RESOLVED}":
                 open_alerts.pop(alert_id, None)
-            elif kind in tuple(AlertKind):  # a later version may have more kinds
+            elif kind in ALERT_KINDS:  # a later version may have more kinds
                 if not event.data.get("muted"):
                     self._sent.add(alert_id)
                 open_alerts[alert_id] = Alert(
                     id=alert_id,
-                    kind=AlertKind(str(kind)),
+                    kind=kind,
                     subject=str(event.data.get("subject")),
                     app=event.app,
                     reason=event.reason,
@@ -184,8 +183,8 @@ class AlertMonitor(PeriodicTask):
     def _end_inherited_loss(self, own: OwnFindings) -> None:
         """Resolve the incident of the watched broker once. A pager ignores an unknown key."""
         broker = self._sources.default_broker
-        key = AlertKey(AlertKind.BROKER_LOST, broker.masked_url)
-        _, over_after_s = DELAYS[key.kind]
+        key = AlertKey(NamedAlert.BROKER_LOST, broker.masked_url)
+        over_after_s = ALERT_KINDS[key.kind].over_after_s
         if not (self._may_inherit_loss and self._targets.has_pager()):
             return
         if self._book.is_met(key) or not own.is_steady(broker, over_after_s):
@@ -225,7 +224,7 @@ class AlertMonitor(PeriodicTask):
                 alert.reason,
                 app=alert.app,
                 instance=alert.subject if is_instance else None,
-                alert=alert.kind.value,
+                alert=alert.kind,
                 subject=alert.subject,
                 id=alert.id,
                 key=alert.dedup_key,
@@ -267,7 +266,7 @@ class AlertMonitor(PeriodicTask):
 
 
 def _failing_target(alert: Alert) -> str | None:
-    return alert.subject if alert.kind is AlertKind.ALERT_UNDELIVERED else None
+    return alert.subject if alert.kind == Cause.ALERT_UNDELIVERED else None
 
 
 def _moment(seconds: float) -> str:

@@ -4,13 +4,13 @@ Every problem is a ``Finding``, and an alert is a finding that lasts. The module
 ``rules``.
 
     the rules of a broker ──▶ open findings ─┐
-                                             ├─▶ AlertBook ──▶ catalogue ──▶ alerts, mutes
+                                             ├─▶ AlertBook ──▶ alerts, mutes
     a branch's own observations ─────────────┘       │
                                                      └─▶ lasting findings ──▶ the asked branch
 
 * ``observations`` makes a branch's own findings. A feature below ``diagnosis`` only describes its
   fault in a clause, and ``branch.loops`` gives that its cause.
-* ``catalogue`` has the released names of each cause, which are the kinds of its alerts.
+* ``findings`` names the alert of a finding, from the entry of its cause in ``models.catalogue``.
 * ``cluster`` lists the rules with which the asked branch adds branches and instances to the
   brokers' findings.
 * ``scope`` chooses the findings that a question about one subject shows.

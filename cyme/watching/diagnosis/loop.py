@@ -8,7 +8,7 @@ from cyme.base.clock import Clock
 from cyme.base.greenlets.periodic_task import PeriodicTask
 from cyme.watching.collecting.collector import Collecting
 from cyme.watching.diagnosis.led_brokers import LedBrokers
-from cyme.watching.diagnosis.rules.catalogue import by_alert
+from cyme.watching.diagnosis.rules.findings import by_alert
 from cyme.watching.ledger.outcomes import RETURN_S
 from cyme.watching.queues.monitor import QueueMonitor
 

@@ -19,15 +19,18 @@ from typing import Final
 from msgspec import Struct
 
 from cyme.base.text.words import counted
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.values import astuple, replace
-from cyme.watching.diagnosis.rules.catalogue import (
+from cyme.watching.diagnosis.rules.findings import (
+    Cause,
+    Diagnosis,
+    Finding,
     alert_of,
     alert_reason,
     by_alert,
-    entry_of,
+    subjects_of,
 )
-from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.watching.review.rules.items import Check, Item
 
 MUTE_S_MAX: Final = 30 * 86_400.0
@@ -43,7 +46,7 @@ FAILURE: Final = "failure"
 HANDLED_MAX: Final = 100
 
 #: The names that a mute may have as its cause.
-CAUSES: Final = frozenset(map(str, (*AlertKind, *Cause, *Check, FAILURE)))
+CAUSES: Final = frozenset(map(str, (*ALERT_KINDS, *Cause, *Check, FAILURE)))
 
 #: A cause or a kind of alert, and a subject.
 _Name = tuple[str, str]
@@ -169,7 +172,7 @@ def _names(finding: Finding, subject: str) -> set[_Name]:
     """Return the names under which a mute covers one subject of a finding."""
     names: set[_Name] = {(finding.cause, subject)}
     if finding.observation is None:  # it is shown in place of a branch's own finding
-        names |= {(kind, subject) for kind in entry_of(finding.cause).observed}
+        names |= {(kind, subject) for kind in finding.cause.observed}
     # A queue without a consumer is only an effect of an instance that is down.
     is_effect = finding.cause is Cause.INSTANCE_NOT_RUNNING and finding.queue
     if not is_effect and (key := alert_of(finding)):

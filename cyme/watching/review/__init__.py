@@ -10,5 +10,6 @@ Laws:
 * a check that lacks its facts says so, and does not count as passed;
 * the review runs only when somebody asks. It raises no alert.
 
-``rules.checks`` lists the checks in the order of their harm. Each has a module beside it.
+``models.catalogue`` has the checks in the order of their harm, and ``rules.checks`` applies their
+rules.
 """

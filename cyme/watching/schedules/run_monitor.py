@@ -19,7 +19,7 @@ from msgspec import Struct
 
 from cyme.base.clock import Clock
 from cyme.base.greenlets.periodic_task import PeriodicTask
-from cyme.models.alerts import AlertKind
+from cyme.models.catalogue import Cause
 from cyme.models.figures.vitals import QueueVitals
 from cyme.models.prepared_tasks import countdown_of
 from cyme.models.records import App, Record, Schedule
@@ -219,16 +219,16 @@ class RunMonitor(PeriodicTask):
             if (schedule := self.records.schedule(app, name)) is not None
         ]
 
-    def is_known(self, kind: AlertKind, schedule: Schedule) -> bool:
+    def is_known(self, kind: str, schedule: Schedule) -> bool:
         """Return whether enough runs of a schedule were seen to rule out an alert.
 
         After a restart, that takes one or a few runs. Schedules that run rarely are not waited for.
         """
-        if kind is AlertKind.SCHEDULE_LATE and key_of(schedule) in self._taken:
+        if kind == Cause.SCHEDULE_LATE and key_of(schedule) in self._taken:
             return True
         judged = self._judged.get(key_of(schedule), ())
         states = [each.task.state for each in judged if each.task is not None]
-        needed = 1 if kind is AlertKind.SCHEDULE_LATE else FAILURES_MIN
+        needed = 1 if kind == Cause.SCHEDULE_LATE else FAILURES_MIN
         if len(states) >= needed or set(states) - {TaskState.FAILURE}:
             return True
         next_at = recurrence(schedule).after(self._began_at) if schedule.is_enabled else None

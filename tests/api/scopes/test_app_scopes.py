@@ -5,8 +5,9 @@ import re
 import pytest
 
 from cyme.api.app import create_app
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.application import Application, Declaration
+from cyme.models.catalogue import NamedAlert
 from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.inspection import WorkerAnswer
 from cyme.models.records import ReleaseState
@@ -42,7 +43,7 @@ def busy(branch, client):
         branch.inspections.answers[f"{own}@{BRANCH_ID}"] = WorkerAnswer(queues=(own,), slots=1)
         branch.surveys.workers[f"{app}@box"] = WorkerProfile(queues=(own,))
         branch.queue_monitor.queue_vitals += (QueueVitals(app=app, name=own, broker=BROKER),)
-        kind = AlertKind.INSTANCE_DISABLED
+        kind = NamedAlert.INSTANCE_DISABLED
         branch.alerts += (Alert(id=own, kind=kind, subject=own, app=app, reason=own, since=now),)
         receive(branch, app, f"{app}-child", root=f"{app}-task", parent=f"{app}-task")
     branch.service.vitals.expire()

@@ -1,16 +1,17 @@
 import pytest
 
-from cyme.models.alerts import Alert, AlertKey, AlertKind
+from cyme.models.alerts import Alert, AlertKey
+from cyme.models.catalogue import ALERT_KINDS, NamedAlert
 from cyme.values import asdict, replace
 from cyme.watching.alerts.rules import firing as rules
-from cyme.watching.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
+from cyme.watching.alerts.rules.firing import FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
 from cyme.watching.diagnosis.rules.findings import Cause, Finding
 from tests.rules.diagnosis.from_alerts import findings_behind
 
 WALL = 1_700_000_000.0
-DEEP = AlertKey(AlertKind.QUEUE_DEEP, "tasks", "shop")
-DISABLED = AlertKey(AlertKind.INSTANCE_DISABLED, "w1", "shop")
-FAILED = AlertKey(AlertKind.BRANCH_FAILED, "b2")
+DEEP = AlertKey(Cause.QUEUE_DEEP, "tasks", "shop")
+DISABLED = AlertKey(NamedAlert.INSTANCE_DISABLED, "w1", "shop")
+FAILED = AlertKey(Cause.BRANCH_FAILED, "b2")
 
 
 def findings_of(keys, since):
@@ -55,10 +56,6 @@ def looking():
     return Looking()
 
 
-def test_every_kind_has_its_patience():
-    assert DELAYS.keys() == set(AlertKind)
-
-
 def test_a_finding_that_has_not_fired_yet_is_not_open(looking):
     looking.none_for(1, DEEP)
     assert not looking.book.is_open(DEEP)
@@ -72,13 +69,13 @@ def test_trouble_is_reported_once_and_once_when_it_is_over(looking):
     assert looking.book.firing() == (alert,)
     assert [looking.book.is_open(key) for key in (DISABLED, FAILED)] == [True, False]
     looking.none_for(20, DISABLED)
-    assert looking.until_reported() == ("resolved", alert, DELAYS[DISABLED.kind][1])
+    assert looking.until_reported() == ("resolved", alert, ALERT_KINDS[DISABLED.kind].over_after_s)
     assert looking.book.firing() == ()
     looking.none_for(100)
 
 
 def test_what_applies_for_a_moment_is_not_reported(looking):
-    fires_after_s, _ = DELAYS[AlertKind.QUEUE_DEEP]
+    fires_after_s = ALERT_KINDS[Cause.QUEUE_DEEP].fires_after_s
     for _ in range(5):
         looking.none_for(int(fires_after_s), DEEP)
         looking.none_for(1)
@@ -98,7 +95,7 @@ def test_what_is_away_or_not_known_for_a_moment_is_not_over(looking):
 
 
 def test_trouble_that_comes_back_has_an_id_of_its_own_and_is_slower_to_be_over(looking):
-    _, over_after_s = DELAYS[DISABLED.kind]
+    over_after_s = ALERT_KINDS[DISABLED.kind].over_after_s
     ids, waits = set(), []
     for _ in range(7):
         _, began, _ = looking.until_reported(DISABLED)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
+from cyme.models.catalogue import NamedAlert
 from cyme.values import replace
 from cyme.watching.alerts.rules import incidents, stored
 from cyme.watching.alerts.rules.firing import AlertBook, Unseen
@@ -11,13 +12,13 @@ from cyme.watching.diagnosis.rules.findings import Cause
 from cyme.watching.diagnosis.rules.observations import observed
 
 ALERT = Alert(
-    id="1", kind=AlertKind.QUEUE_DEEP, subject="q", app=None, reason="so", since=1.0, stable_key="k"
+    id="1", kind=Cause.QUEUE_DEEP, subject="q", app=None, reason="so", since=1.0, stable_key="k"
 )
 OPEN = stored.entry_of(ALERT, 100.0, is_open=True)
 
 
 def test_a_key_follows_from_the_broker_and_the_problem():
-    changes = ({}, {"subject": "r"}, {"app": "shop"}, {"kind": AlertKind.QUEUE_STUCK})
+    changes = ({}, {"subject": "r"}, {"app": "shop"}, {"kind": NamedAlert.QUEUE_STUCK})
     keys = {stable_key(replace(ALERT.key, **it), [place]) for it in changes for place in "ab"}
     assert len(keys) == 8
     # A change of this value would leave the incidents of an upgrade open.

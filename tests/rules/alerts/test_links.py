@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.watching.alerts.rules.links import link_to
 from cyme.watching.diagnosis.rules.findings import Cause, Finding
 
@@ -30,5 +30,5 @@ FINDING = Finding(cause=Cause.TASKS_FAILING, reason="", queue="mails", name="sho
     ],
 )
 def test_an_alert_links_to_the_screen_of_its_subject(kind, subject, app, screen):
-    alert = Alert(id="1", kind=AlertKind(kind), subject=subject, app=app, reason="", since=0.0)
+    alert = Alert(id="1", kind=kind, subject=subject, app=app, reason="", since=0.0)
     assert link_to(alert, [FINDING], PAGE) == PAGE + screen

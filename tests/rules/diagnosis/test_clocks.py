@@ -3,9 +3,8 @@
 import pytest
 
 from cyme.models.status import InstanceState
-from cyme.watching.diagnosis.rules.catalogue import alert_of
 from cyme.watching.diagnosis.rules.diagnose import diagnose
-from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.findings import Cause, alert_of
 from tests.rules.diagnosis.builders import down, facts, watched, worker
 
 

@@ -12,10 +12,9 @@ from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.values import replace
 from cyme.watching.attempts.seen_task import SeenTask
-from cyme.watching.diagnosis.rules.catalogue import alert_of
 from cyme.watching.diagnosis.rules.diagnose import diagnose
 from cyme.watching.diagnosis.rules.doubled_runs import beats_behind
-from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.findings import Cause, alert_of
 from cyme.watching.diagnosis.rules.inputs import (
     BackendFault,
     DoubledSchedule,

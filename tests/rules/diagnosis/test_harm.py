@@ -4,13 +4,12 @@ from itertools import permutations
 
 import pytest
 
-from cyme.models.alerts import AlertKind
+from cyme.models.catalogue import NamedAlert
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.values import replace
 from cyme.watching.attempts.seen_task import SeenTask
 from cyme.watching.attempts.states import WhyUnknown
-from cyme.watching.diagnosis.rules.catalogue import alert_of
-from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause
+from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause, alert_of
 from cyme.watching.diagnosis.rules.inputs import LeftTask
 from cyme.watching.ledger.outcomes import CASUALTIES_MAX, RETURN_S
 from cyme.watching.ledger.task_stats import TaskLedger
@@ -56,7 +55,7 @@ def test_repeated_deaths_are_a_finding_although_most_tasks_succeed():
 
 def test_deaths_that_go_on_raise_the_alert_of_failing_tasks():
     [found] = dying(3, every_s=40.0).findings()
-    assert alert_of(found).kind is AlertKind.TASKS_FAILING
+    assert alert_of(found).kind == Cause.TASKS_FAILING
     assert not found.may_pass
 
 
@@ -86,7 +85,7 @@ def test_a_loss_is_a_finding_once_the_task_has_had_time_to_return():
     assert found.reason == "1 task of mail is lost with w1."
     assert found.command == "cyme get tasks --state LOST --name mail"
     assert found.tasks == (uuid,)
-    assert alert_of(found).kind is AlertKind.TASKS_NOT_RUN
+    assert alert_of(found).kind == NamedAlert.TASKS_NOT_RUN
     assert broker.mail.died == 0
     assert broker.ledger.outcomes.lost_since(0.0) == ["w1@b1"]
 

@@ -2,10 +2,9 @@
 
 import pytest
 
-from cyme.models.alerts import AlertKey, AlertKind
-from cyme.watching.diagnosis.rules.catalogue import by_alert
+from cyme.models.alerts import AlertKey
 from cyme.watching.diagnosis.rules.diagnose import diagnose
-from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.findings import Cause, by_alert
 from cyme.watching.diagnosis.rules.inputs import NameFacts, RecentMemory, RunsOnWorker
 from cyme.watching.ledger.outcomes import NameOutcomes
 from tests.rules.diagnosis.builders import active, facts, worker
@@ -29,8 +28,8 @@ def test_a_fast_leak_is_one_finding_with_its_alert():
     [found] = findings(LEAK, active(1.0))
     assert found.reason == "w1 may leak memory: it grows by 8.79G an hour."
     assert found.command == "cyme restart w1"
-    assert list(by_alert([found])) == [AlertKey(AlertKind.MEMORY_GROWING, "w1", "shop")]
-    both = verdict(found, alerts=(alert(AlertKind.MEMORY_GROWING),))
+    assert list(by_alert([found])) == [AlertKey(Cause.MEMORY_GROWING, "w1", "shop")]
+    both = verdict(found, alerts=(alert(Cause.MEMORY_GROWING),))
     assert causes(both) == [Cause.MEMORY_GROWING]
 
 

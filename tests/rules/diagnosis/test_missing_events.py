@@ -2,12 +2,11 @@
 
 import pytest
 
-from cyme.models.alerts import AlertKey, AlertKind
+from cyme.models.alerts import AlertKey
 from cyme.models.inspection import OutboxReport
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.catalogue import alert_of
 from cyme.watching.diagnosis.rules.diagnose import diagnose
-from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause, Finding
+from cyme.watching.diagnosis.rules.findings import LATELY_S, Cause, Finding, alert_of
 from cyme.watching.diagnosis.rules.silence import rests_on_gap
 from cyme.watching.history.missing_periods import Outage, Reason, Span
 from cyme.watching.ledger.reconciliation.losses import OPEN_S
@@ -61,7 +60,7 @@ def test_the_report_of_an_outbox_gives_the_cause_and_the_numbers():
         "w2 has given up 9 events since its start, 2 of them of failures",
         "the error is: NOPERM",
     ]
-    assert alert_of(finding) == AlertKey(AlertKind.EVENTS_MISSING, "shop", "shop")
+    assert alert_of(finding) == AlertKey(Cause.EVENTS_MISSING, "shop", "shop")
 
 
 def test_a_worker_whose_events_are_off_is_a_note():

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cyme.models.alerts import AlertKind
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.models.limits import TaskLimit
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEventKind
@@ -13,7 +13,6 @@ from cyme.watching.attempts.seen_task import SeenTask
 from cyme.watching.diagnosis.rules import accounts, brokers
 from cyme.watching.diagnosis.rules import diagnose as rules
 from cyme.watching.diagnosis.rules.backlog import BACKLOG_WINDOW_S, Backlog
-from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
 from cyme.watching.diagnosis.rules.diagnose import diagnose
 from cyme.watching.diagnosis.rules.effects import GENERAL
 from cyme.watching.diagnosis.rules.failures import failing_tasks
@@ -410,10 +409,9 @@ def test_a_question_about_another_queue_neither_shows_nor_closes_a_finding():
     assert (findings, len(open_findings.all())) == ((), 1)
 
 
-def test_the_catalogue_has_every_cause_and_every_kind_of_alert():
-    assert list(CATALOGUE) == list(Cause)
-    kinds = {kind for each in CATALOGUE.values() for kind in (each.raises, *each.observed)}
-    assert kinds - {None} == set(AlertKind)
+def test_causes_raise_all_kinds_of_alert_and_no_others():
+    kinds = {kind for each in Cause for kind in (each.raises, *each.observed)}
+    assert kinds - {""} == ALERT_KINDS.keys()
 
 
 def test_held_tasks_stay_a_finding_while_the_free_worker_runs_a_quick_task():

@@ -2,13 +2,21 @@
 
 import pytest
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.catalogue import NamedAlert
 from cyme.models.status import WITHOUT_BROKER, InstanceState
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.catalogue import alert_of, alert_reason, by_alert
 from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
-from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
+from cyme.watching.diagnosis.rules.findings import (
+    Cause,
+    Diagnosis,
+    Finding,
+    alert_of,
+    alert_reason,
+    by_alert,
+    together,
+)
 from cyme.watching.diagnosis.rules.inputs import WorkerFacts
 from cyme.watching.diagnosis.rules.remedies import Remedy, RemedyAction
 from tests.rules.diagnosis.builders import supervised
@@ -60,7 +68,7 @@ def test_an_instance_that_should_run_and_does_not_is_a_finding(facts, is_well):
 def test_instances_that_are_down_alike_are_one_finding_and_none_is_named_twice():
     down = tuple(instance("backoff", f"w{number}") for number in (1, 2, 3))
     of_queue = Finding(cause=Cause.INSTANCE_NOT_RUNNING, reason="r", instances=("w1",))
-    found = verdict(of_queue, instances=down, alerts=(alert(AlertKind.INSTANCE_DISABLED, "w3"),))
+    found = verdict(of_queue, instances=down, alerts=(alert(NamedAlert.INSTANCE_DISABLED, "w3"),))
     assert [each.instances for each in found.findings] == [("w1",), ("w2", "w3")]
 
 
@@ -92,15 +100,15 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
 @pytest.mark.parametrize(
     ("kind", "command"),
     [
-        (AlertKind.BROKER_LOST, ""),
-        (AlertKind.DATABASE_LOST, "cyme describe branch w1"),
-        (AlertKind.APP_NOT_LOADING, "cyme describe app w1"),
-        (AlertKind.RELEASE_FAILED, "cyme describe app w1"),
-        (AlertKind.INSTANCE_DISABLED, "cyme logs w1"),
-        (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
-        (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
-        (AlertKind.BEAT_DOUBLED, "cyme describe instance w1"),
-        (AlertKind.MEMORY_GROWING, "cyme restart w1"),
+        (NamedAlert.BROKER_LOST, ""),
+        (Cause.DATABASE_LOST, "cyme describe branch w1"),
+        (Cause.APP_NOT_LOADING, "cyme describe app w1"),
+        (Cause.RELEASE_FAILED, "cyme describe app w1"),
+        (NamedAlert.INSTANCE_DISABLED, "cyme logs w1"),
+        (Cause.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
+        (Cause.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
+        (Cause.BEAT_DOUBLED, "cyme describe instance w1"),
+        (Cause.MEMORY_GROWING, "cyme restart w1"),
     ],
 )
 def test_the_finding_behind_an_alert_has_a_command(kind, command):
@@ -110,7 +118,7 @@ def test_the_finding_behind_an_alert_has_a_command(kind, command):
 
 
 def test_a_reason_that_is_a_question_gets_no_full_stop():
-    asking = replace(alert(AlertKind.RELEASE_FAILED), reason="did you mean add?")
+    asking = replace(alert(Cause.RELEASE_FAILED), reason="did you mean add?")
     (found,) = verdict(alerts=(asking,)).findings
     assert found.reason.endswith("add?")
 
@@ -120,23 +128,23 @@ def test_a_reason_that_is_a_question_gets_no_full_stop():
     [("nightly", "cyme describe schedule nightly -a shop"), ("shop", "cyme describe app shop")],
 )
 def test_unsent_schedules_are_those_of_a_name_or_all_of_an_app(subject, command):
-    (found,) = verdict(alerts=(alert(AlertKind.SCHEDULE_NOT_SENT, subject),)).findings
+    (found,) = verdict(alerts=(alert(Cause.SCHEDULE_NOT_SENT, subject),)).findings
     assert (found.cause, found.command) == (Cause.SCHEDULE_NOT_SENT, command)
     assert ("'cyme run nightly -a shop'" in found.advice) == (subject == "nightly")
 
 
 def test_an_alert_that_a_finding_raised_does_not_outlast_the_finding():
-    assert not verdict(alerts=(alert(AlertKind.QUEUE_STUCK),)).stuck
+    assert not verdict(alerts=(alert(NamedAlert.QUEUE_STUCK),)).stuck
 
 
 def test_a_lost_broker_is_named_once():
     away = Finding(cause=Cause.BROKER_AWAY, broker="mq", reason="r")
-    assert verdict(away, alerts=(alert(AlertKind.BROKER_LOST, "mq"),)).findings == (away,)
+    assert verdict(away, alerts=(alert(NamedAlert.BROKER_LOST, "mq"),)).findings == (away,)
 
 
 def test_an_effect_comes_after_a_cause_that_was_only_concluded():
     nobody = Finding(cause=Cause.NO_CONSUMER, reason="r", is_certain=False)
-    found = verdict(nobody, alerts=(alert(AlertKind.SCHEDULE_LATE),))
+    found = verdict(nobody, alerts=(alert(Cause.SCHEDULE_LATE),))
     assert causes(found) == [Cause.NO_CONSUMER, Cause.SCHEDULE_LATE]
 
 
@@ -152,9 +160,9 @@ def test_findings_raise_one_alert_for_each_kind_and_subject():
         ]
     )
     assert [(key.kind, key.subject, alert_reason(it[0])) for key, it in found.items()] == [
-        (AlertKind.QUEUE_UNCONSUMED, "orders", "Down"),
-        (AlertKind.QUEUE_STUCK, "orders", "Hangs"),
-        (AlertKind.TASKS_FAILING, "mail", "Fails"),
+        (NamedAlert.QUEUE_UNCONSUMED, "orders", "Down"),
+        (NamedAlert.QUEUE_STUCK, "orders", "Hangs"),
+        (Cause.TASKS_FAILING, "mail", "Fails"),
     ]
 
 
@@ -177,7 +185,7 @@ def test_what_only_waits_for_an_unusable_broker_is_no_second_finding(cause, stat
         return verdict(
             finding,
             instances=(instance(state, state_s=90.0), instance("disabled", "w2")),
-            alerts=(alert(AlertKind.SCHEDULE_NOT_SENT), alert(AlertKind.SCHEDULE_LATE)),
+            alerts=(alert(Cause.SCHEDULE_NOT_SENT), alert(Cause.SCHEDULE_LATE)),
             brokers={"shop": url},
             instance_brokers={"w1": url, "w2": url},
         ).findings

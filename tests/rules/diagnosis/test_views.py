@@ -4,7 +4,6 @@ import pytest
 
 from cyme.values import replace
 from cyme.watching.alerts.rules.firing import AlertBook, Unseen
-from cyme.watching.diagnosis.rules.catalogue import CATALOGUE
 from cyme.watching.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.watching.diagnosis.rules.findings import Cause, Diagnosis, Finding, subjects_of
 from cyme.watching.diagnosis.rules.observations import WORDS, observed
@@ -48,12 +47,12 @@ def lasted(finding):
 
 
 def test_each_cause_that_a_branch_observes_has_its_words():
-    assert set(WORDS) == {cause for cause, entry in CATALOGUE.items() if entry.observed}
+    assert set(WORDS) == {cause for cause in Cause if cause.observed}
 
 
 @pytest.mark.parametrize(
     "finding",
-    [*map(own, WORDS), *(diagnosed(each) for each in Cause if CATALOGUE[each].raises)],
+    [*map(own, WORDS), *(diagnosed(each) for each in Cause if each.raises)],
     ids=lambda each: each.cause,
 )
 def test_an_alert_lasts_and_is_muted_with_its_finding(finding):

@@ -2,7 +2,7 @@
 
 from cyme.values import replace
 from cyme.watching.mutes.rules import CAUSES, Mute, mutes_of_item
-from cyme.watching.review.rules.checks import CHECKS, review
+from cyme.watching.review.rules.checks import RULES, review
 from cyme.watching.review.rules.items import (
     ITEMS_MAX,
     Check,
@@ -57,7 +57,7 @@ def test_a_check_of_options_needs_the_answers_of_the_workers():
 
 
 def test_each_check_has_a_rule_and_can_be_muted():
-    assert list(CHECKS) == list(Check)
+    assert RULES.keys() == set(Check)
     assert set(Check) <= CAUSES
     mutes = [Mute(cause="early-ack", subject="mail"), Mute(cause="early-ack", app="other")]
     assert mutes_of_item(item(Check.EARLY_ACK, app="shop"), mutes) == mutes[:1]

@@ -3,8 +3,9 @@
 import pytest
 
 from cyme.hosting.cluster.codec import calls
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import Cause
 from cyme.models.status import InstanceState
 from cyme.peers.remote import CALLS
 from cyme.watching.alerts.copies import AWAY_S
@@ -91,9 +92,7 @@ def test_a_branch_that_came_later_leaves_the_alerts_to_those_that_know_them(thre
 def test_that_a_branch_failed_is_not_over_because_another_one_went(state):
     """Whoever tells of it from now on does that by the same id."""
     lookout = Lookout(2, "b2")
-    failed = Alert(
-        id="x", kind=AlertKind.BRANCH_FAILED, subject="b3", app=None, reason="", since=1.0
-    )
+    failed = Alert(id="x", kind=Cause.BRANCH_FAILED, subject="b3", app=None, reason="", since=1.0)
     copies = {"branch": "b1", "alerts": (failed,)}
     lookout.house.peers.perform("keep_alerts_here", copies, timeout_s=1.0)
     lookout.house.members.change("b3", state=state)

@@ -4,8 +4,9 @@ import pytest
 
 from cyme.brokers.interfaces import BrokerView
 from cyme.brokers.monitors import Brokers
-from cyme.models.alerts import AlertKey, AlertKind
+from cyme.models.alerts import AlertKey
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import NamedAlert
 from cyme.models.records import ReleaseState
 from cyme.values import replace
 from cyme.watching.alerts.facts import (
@@ -84,14 +85,14 @@ def own(shop):
 def test_an_alert_is_over_only_if_this_branch_can_tell(shop, own, kind, subject, app, case, why):
     shop.records.apply([schedule()])
     shop.set_state("w1", "unknown")
-    assert own(**case).unseen(AlertKey(AlertKind(kind), subject, app)) is Unseen(why)
+    assert own(**case).unseen(AlertKey(kind, subject, app)) is Unseen(why)
 
 
 @pytest.mark.parametrize("other", ["b0", "b2"])
 def test_the_owner_reports_an_instance_and_the_writer_a_release(shop, own, other):
     shop.members.change(other)
     shop.give_away("w1", other)
-    assert own().unseen(AlertKey(AlertKind.INSTANCE_DISABLED, "w1", "shop")) is Unseen.ELSEWHERE
+    assert own().unseen(AlertKey(NamedAlert.INSTANCE_DISABLED, "w1", "shop")) is Unseen.ELSEWHERE
     shop.release(state=ReleaseState.FAILED, stamp=replace(shop.records.next_stamp(), origin=other))
     assert not any(own().all())
     shop.members.change(other, state=BranchState.LEFT)

@@ -5,8 +5,8 @@ import pytest
 from cyme.brokers.interfaces import BrokerView
 from cyme.controller.leaders.leader import leader_of
 from cyme.errors import StorageUnavailable
-from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
+from cyme.models.catalogue import NamedAlert
 from cyme.models.figures.vitals import QueueVitals
 from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
@@ -106,7 +106,7 @@ def test_trouble_is_reported_with_its_reason_until_it_is_over(lookout, name):
 def test_an_instance_that_fails_again_and_again_is_one_trouble_with_being_given_up(lookout):
     lookout.status(InstanceState.STARTING)
     lookout.house.supervisor.troubles["w1"] = "ImportError: no module named shop"
-    assert lookout.wait(5) == [AlertKind.INSTANCE_DISABLED]
+    assert lookout.wait(5) == [NamedAlert.INSTANCE_DISABLED]
     (alert,) = lookout.watch.firing()
     assert alert.reason == "ImportError: no module named shop"
     lookout.status(InstanceState.DISABLED, "it was given up")
@@ -135,7 +135,7 @@ def test_what_is_not_known_for_a_while_is_no_less_a_trouble(lookout):
     lookout.has_queues(row(101))
     lookout.findings = [LATE]
     notices = lookout.wait()
-    assert notices == [AlertKind.BROKER_LOST, AlertKind.QUEUE_DEEP, AlertKind.SCHEDULE_LATE]
+    assert notices == [NamedAlert.BROKER_LOST, Cause.QUEUE_DEEP, Cause.SCHEDULE_LATE]
     lookout.lose_broker(up=None)
     lookout.findings, lookout.is_schedule_known = [], False
     for rows in ((row(None),), ()):
@@ -168,7 +168,7 @@ def test_exactly_one_living_branch_reports_one_that_failed_and_all_by_the_same_i
 def test_who_does_not_report_a_failed_branch_any_more_reports_nothing(lookout):
     members = lookout.house.members
     members.change("b2", state=BranchState.FAILED)
-    assert lookout.wait(5) == [AlertKind.BRANCH_FAILED]
+    assert lookout.wait(5) == [Cause.BRANCH_FAILED]
     for number in range(3, 40):  # of so many one is nearer
         members.change(f"b{number}")
     assert leader_of("branch b2", members.view().branches) != "b1"
@@ -179,9 +179,9 @@ def test_who_does_not_report_a_failed_branch_any_more_reports_nothing(lookout):
 def test_a_branch_behind_a_partition_is_not_reported_as_failed(lookout):
     lookout.house.members.change("b2", state=BranchState.FAILED)
     lookout.findings = [observed(Cause.PARTITION, "b2", "it leaves signs")]
-    assert lookout.wait() == [AlertKind.PARTITION]
+    assert lookout.wait() == [Cause.PARTITION]
     lookout.findings = []
-    assert lookout.wait() == [AlertKind.BRANCH_FAILED]
+    assert lookout.wait() == [Cause.BRANCH_FAILED]
 
 
 @pytest.mark.parametrize("failed", ["b2", "b3", "b4"])
@@ -191,7 +191,7 @@ def test_who_reported_that_a_branch_has_failed_reports_that_it_is_back(failed):
     for branch in {"b2", "b3", "b4"} - {failed}:
         members.change(branch, state=BranchState.LEFT)
     members.change(failed, state=BranchState.FAILED)
-    assert lookout.wait(5) == [AlertKind.BRANCH_FAILED]
+    assert lookout.wait(5) == [Cause.BRANCH_FAILED]
     members.change(failed, state=BranchState.ALIVE)
     assert lookout.wait() == []
     assert lookout.house.last_event().kind == "alert.resolved"
@@ -203,12 +203,12 @@ def test_a_deep_queue_is_reported_until_it_is_well_below(lookout):
     assert lookout.wait() == []
     lookout.rows[0] = row(101)
     assert lookout.wait(30) == []
-    assert lookout.wait(5) == [AlertKind.QUEUE_DEEP]
+    assert lookout.wait(5) == [Cause.QUEUE_DEEP]
     (alert,) = lookout.watch.firing()
     assert (alert.subject, alert.app) == ("tasks", "shop")
     assert alert.reason == "101 messages wait, more than the threshold of 100"
     lookout.rows[0] = row(81)
-    assert lookout.wait(300) == [AlertKind.QUEUE_DEEP]
+    assert lookout.wait(300) == [Cause.QUEUE_DEEP]
     (alert,) = lookout.watch.firing()
     assert (
         alert.reason == "81 messages wait; the queue exceeded 100, and the alert is resolved at 80"
@@ -233,13 +233,13 @@ def test_a_queue_that_is_gone_or_whose_app_is_gone_is_no_trouble(lookout, gone):
 
 def test_an_application_that_does_not_load_raises_an_alert(lookout):
     lookout.findings = [observed(Cause.APP_NOT_LOADING, "shop", "ImportError: stripe")]
-    assert lookout.wait(5.0) == [AlertKind.APP_NOT_LOADING]
+    assert lookout.wait(5.0) == [Cause.APP_NOT_LOADING]
     assert lookout.watch.firing()[0].reason.endswith("ImportError: stripe")
 
 
 def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout):
     lookout.findings = [BUSY]
-    assert (lookout.wait(30.0), lookout.wait(15.0)) == ([], [AlertKind.QUEUE_STUCK])
+    assert (lookout.wait(30.0), lookout.wait(15.0)) == ([], [NamedAlert.QUEUE_STUCK])
     lookout.findings = []
     lookout.wait(5.0)
     assert [each.holds for each in lookout.watch.firing()] == [False]
@@ -250,7 +250,7 @@ def test_a_beat_beside_another_one_is_reported(lookout):
     lookout.put("w1", arguments="-B")
     assert lookout.wait() == []
     lookout.put("w2", arguments="-E --beat")
-    assert lookout.wait(5) == [AlertKind.BEAT_DOUBLED] * 2
+    assert lookout.wait(5) == [Cause.BEAT_DOUBLED] * 2
     assert {alert.subject for alert in lookout.watch.firing()} == {"w1", "w2"}
     lookout.put("w2", is_enabled=False)
     assert lookout.wait() == []
@@ -261,7 +261,7 @@ def test_a_login_that_is_refused_is_not_hidden_by_one_that_is_not(lookout):
     wrong = Broker(BROKER.url.replace("hush", "wrong"))
     assert wrong != BROKER
     lookout.views = [(wrong, refused), (BROKER, BrokerView(up=True, since=0.0))]
-    assert lookout.wait(20) == [AlertKind.BROKER_LOST]
+    assert lookout.wait(20) == [NamedAlert.BROKER_LOST]
 
 
 def test_targets_learn_what_happened_where(lookout, monkeypatch, caplog):
@@ -316,7 +316,7 @@ def test_what_was_reported_before_a_restart_goes_on_under_its_id_until_it_is_ove
     lookout, persists
 ):
     lookout.status(InstanceState.DISABLED)
-    assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
+    assert lookout.wait() == [NamedAlert.INSTANCE_DISABLED]
     (fired,) = lookout.watch.firing()
     lookout.watch = lookout.of(Thresholds(100))
     lookout.watch.resume()
@@ -346,7 +346,7 @@ def reverted(lookout, writer="b1", count=1, **fields):
 
 def test_a_release_that_went_back_is_an_alert_for_a_while(lookout):
     reverted(lookout)
-    assert lookout.wait(5) == [AlertKind.RELEASE_FAILED]
+    assert lookout.wait(5) == [Cause.RELEASE_FAILED]
     (alert,) = lookout.watch.firing()
     assert (alert.app, alert.reason) == ("shop", "release 43 failed 9 of 20 shop.charge")
     assert lookout.wait(1000) == []
@@ -355,12 +355,12 @@ def test_a_release_that_went_back_is_an_alert_for_a_while(lookout):
 def test_the_alert_waits_for_the_end_of_a_rollback_but_not_for_ever(lookout):
     reverted(lookout, state=ReleaseState.REVERTING)
     assert lookout.wait(20) == []
-    assert lookout.wait(20) == [AlertKind.RELEASE_FAILED]
+    assert lookout.wait(20) == [Cause.RELEASE_FAILED]
 
 
 def test_broken_code_that_was_overwritten_is_an_alert_until_the_next_release(lookout):
     reverted(lookout, state=ReleaseState.FAILED, is_in_place=True, tried=("w1",))
-    assert lookout.wait(1000) == [AlertKind.RELEASE_FAILED]
+    assert lookout.wait(1000) == [Cause.RELEASE_FAILED]
     reverted(lookout, number=44, state=ReleaseState.DONE)
     assert lookout.wait(60) == []
 
@@ -388,7 +388,7 @@ def test_an_alert_from_before_a_restart_ends_only_after_its_app_was_checked(look
     lookout.findings, lookout.has_checked = [], False
     lookout.watch = lookout.of(Thresholds())
     lookout.watch.resume()
-    assert lookout.wait(600) == [AlertKind.QUEUE_STUCK]
+    assert lookout.wait(600) == [NamedAlert.QUEUE_STUCK]
     lookout.has_checked = True
     assert lookout.wait() == []
 
@@ -402,7 +402,7 @@ def test_a_lost_broker_ends_neither_an_alert_nor_its_finding(lookout):
     lookout.lose_broker()
     lookout.findings = []
     lookout.status(InstanceState.UNKNOWN)
-    assert lookout.wait(600) == [AlertKind.BROKER_LOST, *kinds]
+    assert lookout.wait(600) == [NamedAlert.BROKER_LOST, *kinds]
     assert lookout.watch.lasting_findings()[1:] == findings
     lookout.lose_broker(up=True)
     lookout.status(InstanceState.RUNNING)

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cyme.errors import Conflict, Forbidden, Unavailable
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
 from cyme.values import replace
 from cyme.watching.alerts.copies import AWAY_S
@@ -44,7 +44,7 @@ def new_lookout():
 
 
 def alert(**fields):
-    usual = {"id": "a1", "kind": AlertKind.APP_NOT_LOADING, "subject": "shop", "app": "shop"}
+    usual = {"id": "a1", "kind": Cause.APP_NOT_LOADING, "subject": "shop", "app": "shop"}
     return Alert(reason="so", since=1.0, **usual | fields)
 
 
@@ -127,7 +127,7 @@ def test_a_beat_beside_the_schedules_of_its_app_is_an_alert(new_lookout):
     lookout = new_lookout(1)
     lookout.house.admin.apps.put("shop", {"arguments": "-B"})
     lookout.put_schedule()
-    assert lookout.wait(5) == [AlertKind.BEAT_DOUBLED]
+    assert lookout.wait(5) == [Cause.BEAT_DOUBLED]
     assert "also has schedules" in lookout.watch.firing()[0].reason
 
 
@@ -168,7 +168,7 @@ def test_an_incident_is_resolved_once():
 
 
 def test_an_alert_without_an_app_links_to_the_overview():
-    assert link_to(alert(kind=AlertKind.QUEUE_DEEP, app=None), [], "/admin/") == "/admin/"
+    assert link_to(alert(kind=Cause.QUEUE_DEEP, app=None), [], "/admin/") == "/admin/"
 
 
 def test_a_target_that_was_created_again_is_not_dropped_with_its_tombstone(monkeypatch):

@@ -6,8 +6,8 @@ from uuid import uuid4
 import pytest
 
 from cyme.errors import DeadlineExceeded, FailureKind, NotFound
-from cyme.models.alerts import AlertKind
 from cyme.models.application import Application, Declaration
+from cyme.models.catalogue import NamedAlert
 from cyme.models.inspection import Failure, HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
@@ -15,8 +15,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.watching.diagnosis.facts import queues
 from cyme.watching.diagnosis.facts.broker import BrokerFactFinder
 from cyme.watching.diagnosis.loop import IDLE_PERIOD_S, DiagnosisMonitor
-from cyme.watching.diagnosis.rules.catalogue import alert_of
-from cyme.watching.diagnosis.rules.findings import Cause
+from cyme.watching.diagnosis.rules.findings import Cause, alert_of
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
 from tests.doubles import recorder
@@ -338,7 +337,7 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     assert not leader.service.led_brokers.has_checked("shop")
     watch.look()
     assert [(key.kind, key.subject) for key in map(alert_of, alerting(leader))] == [
-        (AlertKind.QUEUE_UNCONSUMED, "lonely")
+        (NamedAlert.QUEUE_UNCONSUMED, "lonely")
     ]
     assert leader.service.led_brokers.has_checked("shop")
     leader.queue_monitor.depths = {}

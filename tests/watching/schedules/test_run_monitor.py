@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cyme.models.alerts import AlertKind
+from cyme.models.catalogue import Cause
 from cyme.models.figures.vitals import QueueVitals
 from cyme.models.records import Broker, Stamp
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -124,7 +124,7 @@ def test_a_schedule_stops_being_late_as_soon_as_a_worker_takes_a_later_run(watch
     assert watched.wait(2 * 3600) == [("schedule-late", "its last run was not sent")]
     watched.hear("received", due=2)
     assert watched.wait(5) == []
-    assert watched.watch.is_known(AlertKind.SCHEDULE_LATE, HOURLY)
+    assert watched.watch.is_known(Cause.SCHEDULE_LATE, HOURLY)
     assert watched.wait(2 * RUN_LATE_AFTER_S) == []
 
 
@@ -153,7 +153,7 @@ def test_after_a_restart_it_takes_some_runs_to_know_that_a_schedule_does_well():
     watched = Watched(often)
 
     def known(watched=watched, of=often):
-        kinds = (AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING)
+        kinds = (Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING)
         return [watched.watch.is_known(kind, of) for kind in kinds]
 
     watched.wait(100)
@@ -238,7 +238,7 @@ def test_runs_that_the_application_declines_are_a_trouble_from_the_third_on(watc
     decline(watched, 1, 2, 3)
     assert watched.wait(2 * 3600 + 2 * RUN_LATE_AFTER_S) == []
     assert watched.wait(3600) == [
-        (str(AlertKind.SCHEDULE_LATE), "its application sent none of the last 3 runs")
+        (str(Cause.SCHEDULE_LATE), "its application sent none of the last 3 runs")
     ]
 
 
@@ -260,7 +260,7 @@ def test_a_run_that_was_not_sent_rules_out_no_alert():
     often = schedule(every_s=100.0)
     watched = Watched(often)
     watched.wait(100 + RUN_LATE_AFTER_S)
-    assert not watched.watch.is_known(AlertKind.SCHEDULE_FAILING, often)
+    assert not watched.watch.is_known(Cause.SCHEDULE_FAILING, often)
 
 
 def test_a_schedule_that_has_just_vanished_has_no_measures(watched, monkeypatch):

@@ -29,10 +29,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from cyme.models.alerts import Alert, AlertKey, AlertKind, gravest_first
+from cyme.models.alerts import Alert, AlertKey, gravest_first
+from cyme.models.catalogue import ALERT_KINDS
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.catalogue import alert_reason, by_alert
-from cyme.watching.diagnosis.rules.findings import Cause, Finding
+from cyme.watching.diagnosis.rules.findings import Cause, Finding, alert_reason, by_alert
 
 #: Maximum number of alerts that a branch tracks. Further findings are not reported.
 ALERTS_MAX: Final = 10_000
@@ -68,43 +68,6 @@ class Unseen(StrEnum):
     UNKNOWN = "unknown"
     ELSEWHERE = "elsewhere"
 
-
-#: For each kind, the seconds that a finding must last before the alert fires, and the seconds
-#: that it must be gone before the alert is resolved.
-DELAYS: Final = {
-    AlertKind.INSTANCE_DISABLED: (0.0, 10.0),
-    AlertKind.INSTANCE_UNRESPONSIVE: (60.0, 30.0),
-    AlertKind.BRANCH_FAILED: (0.0, 10.0),
-    AlertKind.BRANCH_CUT_OFF: (0.0, 30.0),
-    AlertKind.PARTITION: (10.0, 10.0),
-    AlertKind.BRANCH_NOT_JOINED: (60.0, 0.0),
-    AlertKind.DISK_NEARLY_FULL: (0.0, 60.0),
-    AlertKind.SCALING_LIMITED: (60.0, 30.0),
-    AlertKind.QUEUE_DEEP: (30.0, 60.0),
-    AlertKind.SCHEDULE_LATE: (0.0, 10.0),
-    AlertKind.SCHEDULE_FAILING: (0.0, 10.0),
-    AlertKind.SCHEDULE_NOT_SENT: (0.0, 10.0),
-    AlertKind.BEAT_DOUBLED: (0.0, 10.0),
-    AlertKind.MEMORY_GROWING: (0.0, 60.0),
-    AlertKind.CLOCK_DIFFERS: (30.0, 30.0),
-    AlertKind.BROKER_LOST: (15.0, 30.0),
-    AlertKind.DATABASE_LOST: (10.0, 10.0),
-    AlertKind.APP_NOT_LOADING: (0.0, 10.0),
-    AlertKind.RELEASE_FAILED: (0.0, 10.0),
-    AlertKind.ALERT_UNDELIVERED: (10.0, 0.0),
-    # These come from a diagnosis, which runs every 30 s while there is work or a finding. So a
-    # delay over 30 s takes two diagnoses that agree.
-    AlertKind.QUEUE_UNCONSUMED: (35.0, 30.0),
-    AlertKind.QUEUE_STUCK: (35.0, 35.0),
-    AlertKind.BROKER_MOVED: (35.0, 35.0),
-    AlertKind.EVENTS_MISSING: (65.0, 35.0),
-    AlertKind.FAILURES_NOT_KEPT: (35.0, 35.0),
-    AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),
-    AlertKind.UNMANAGED_WORKER: (0.0, 35.0),
-    AlertKind.SCHEDULE_DOUBLED: (0.0, 35.0),
-    AlertKind.TASKS_NOT_RUN: (0.0, 10.0),
-    AlertKind.TASKS_FAILING: (0.0, 35.0),
-}
 
 #: A diagnosis confirms a finding if it ends at most this many seconds before the delay does.
 _CONFIRMING_S: Final = 15.0
@@ -254,7 +217,7 @@ class AlertBook:
         if entry.is_resumed:  # the firing notice may not have been delivered
             entry.is_resumed = False
             return entry.alert
-        fires_after_s, _ = DELAYS[key.kind]
+        fires_after_s = ALERT_KINDS[key.kind].fires_after_s
         known_until = now
         if fires_after_s > _CONFIRMING_S and findings[0].observation is None:
             known_until = min(now, diagnosed_at + _CONFIRMING_S)
@@ -279,7 +242,7 @@ class AlertBook:
             if entry.times == 0 or over_s >= FLAP_S:
                 del self._known[key]
             return None
-        _, over_after_s = DELAYS[key.kind]
+        over_after_s = ALERT_KINDS[key.kind].over_after_s
         if over_s < over_after_s * min(2 ** (entry.times - 1), FLAP_FACTOR_MAX):
             return None
         entry.is_open = entry.is_resumed = False

@@ -9,27 +9,12 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
+from cyme.models.catalogue import Screen, alert_kind
 from cyme.watching.diagnosis.rules.findings import Finding
 
 #: Chats limit the length of a message, so a longer link leads to the Overview instead.
 LINK_CHARS_MAX: Final = 250
-
-_OF_INSTANCES: Final = {AlertKind.INSTANCE_DISABLED, AlertKind.INSTANCE_UNRESPONSIVE}
-_OF_QUEUES: Final = {AlertKind.QUEUE_UNCONSUMED, AlertKind.QUEUE_DEEP}
-_OF_TASKS: Final = {AlertKind.TASKS_FAILING, AlertKind.TASKS_NOT_RUN}
-_OF_APPS: Final = {AlertKind.APP_NOT_LOADING, AlertKind.RELEASE_FAILED, AlertKind.SCALING_LIMITED}
-_OF_SCHEDULES: Final = {
-    AlertKind.SCHEDULE_NOT_SENT,
-    AlertKind.SCHEDULE_LATE,
-    AlertKind.SCHEDULE_FAILING,
-}
-_OF_BRANCHES: Final = {
-    AlertKind.BRANCH_CUT_OFF,
-    AlertKind.PARTITION,
-    AlertKind.BRANCH_FAILED,
-    AlertKind.BRANCH_NOT_JOINED,
-}
 
 
 def link_to(alert: Alert, findings: Iterable[Finding], overview: str) -> str:
@@ -39,30 +24,28 @@ def link_to(alert: Alert, findings: Iterable[Finding], overview: str) -> str:
 
 
 def _screen(alert: Alert, findings: list[Finding]) -> str:
-    if alert.kind in _OF_INSTANCES:
+    screen = alert_kind(alert.kind).screen
+    if screen == "instance":
         return _path("instances", alert.subject)
-    if alert.kind in _OF_BRANCHES:
-        return "branches"
-    if alert.kind is AlertKind.ALERT_UNDELIVERED:
-        return "alerts"
+    if screen in {"branches", "alerts"}:
+        return screen
     if alert.app is None:
         return ""
-    return _screen_in_app(alert, alert.app, findings)
+    return _screen_in_app(screen, alert.subject, alert.app, findings)
 
 
-def _screen_in_app(alert: Alert, app: str, findings: list[Finding]) -> str:
-    subject = alert.subject
-    if alert.kind in _OF_APPS:
+def _screen_in_app(screen: Screen, subject: str, app: str, findings: list[Finding]) -> str:
+    if screen == "app":
         return _path("apps", app)
-    if alert.kind in _OF_SCHEDULES:
+    if screen == "schedule":
         is_about_all = subject == app
         return "schedules" if is_about_all else _path("schedules", app, subject)
-    if alert.kind in _OF_TASKS and any(each.name == subject for each in findings):
+    if screen in {"tasks", "failures"} and any(each.name == subject for each in findings):
         filters = {"app": app, "name": subject}
-        if alert.kind is AlertKind.TASKS_FAILING:
+        if screen == "failures":
             filters["state"] = "FAILURE"
         return f"tasks?{urlencode(filters)}"
-    if alert.kind in _OF_QUEUES or any(each.queue == subject for each in findings):
+    if screen == "queue" or any(each.queue == subject for each in findings):
         return _path("queues", app, subject)
     return ""
 

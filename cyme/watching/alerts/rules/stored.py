@@ -15,7 +15,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 
-from cyme.models.alerts import Alert, AlertKind
+from cyme.models.alerts import Alert
+from cyme.models.catalogue import ALERT_KINDS
 
 #: The document has at most this many entries, with this many characters of each reason.
 STORED_ALERTS_MAX: Final = 200
@@ -36,7 +37,7 @@ def alerts_document(app: str) -> str:
 
 def entry_of(alert: Alert, now: float, *, is_open: bool) -> dict[str, Any]:
     return {
-        "kind": alert.kind.value,
+        "kind": alert.kind,
         "subject": alert.subject,
         "app": alert.app or "",
         "key": alert.dedup_key,
@@ -69,7 +70,7 @@ def orphans(entries: Entries, own: Collection[Alert], now: float) -> list[Alert]
         entry["key"]: _alert_of(each, entry)
         for each, entry in entries.items()
         # A later version may have more kinds.
-        if entry["is_open"] and entry["key"] not in taken and entry["kind"] in tuple(AlertKind)
+        if entry["is_open"] and entry["key"] not in taken and str(entry["kind"]) in ALERT_KINDS
     }
     return list(found.values())
 
@@ -81,7 +82,7 @@ def _is_old(entry: Mapping[str, Any], now: float) -> bool:
 def _alert_of(alert_id: str, entry: Mapping[str, Any]) -> Alert:
     return Alert(
         id=alert_id,
-        kind=AlertKind(entry["kind"]),
+        kind=entry["kind"],
         subject=entry["subject"],
         app=entry["app"] or None,
         reason=entry["reason"],

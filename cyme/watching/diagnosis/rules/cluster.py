@@ -15,7 +15,6 @@ from cyme.base.text.words import duration, listed
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import WITHOUT_BROKER, InstanceState
 from cyme.values import replace
-from cyme.watching.diagnosis.rules.catalogue import by_alert
 from cyme.watching.diagnosis.rules.consuming import instance_down
 from cyme.watching.diagnosis.rules.effects import without_effects
 from cyme.watching.diagnosis.rules.findings import (
@@ -23,6 +22,7 @@ from cyme.watching.diagnosis.rules.findings import (
     Diagnosis,
     Evidence,
     Finding,
+    by_alert,
     subjects_of,
     together,
 )

@@ -8,7 +8,9 @@ from typing import Final
 from msgspec import Struct, structs
 
 from cyme.base.text.words import counted, duration
-from cyme.models.unknown import OpenEnum
+from cyme.models.alerts import AlertKey
+from cyme.models.catalogue import Cause as Cause  # noqa: PLC0414 - rules take it with Finding
+from cyme.models.catalogue import NamedAlert
 from cyme.values import astuple
 from cyme.watching.diagnosis.rules.remedies import Remedy
 from cyme.watching.ledger.recent_tasks import ENDED_MAX
@@ -25,85 +27,6 @@ MANY_FAILURES: Final = 200
 
 #: The advice for a doubt that time resolves.
 ASK_AGAIN: Final = "ask again in a minute"
-
-
-class Cause(OpenEnum):
-    """The cause of a problem. A cause is listed before the causes that it explains.
-
-    Each cause has an entry in ``catalogue``. A branch of 0.7 refuses a diagnosis with a cause that
-    it lacks, so a cause that 0.8 adds must travel in ``Finding.newer_cause``.
-    """
-
-    BROKER_AWAY = "broker-away"
-    BROKER_FULL = "broker-full"
-    BROKER_MOVED = "broker-moved"
-    BROKER_DROPS = "broker-drops"
-    RESULT_BACKEND_DOWN = "result-backend-down"
-    BRANCH_CUT_OFF = "branch-cut-off"
-    PARTITION = "partition"
-    BRANCH_FAILED = "branch-failed"
-    BRANCH_NOT_JOINED = "branch-not-joined"
-    DATABASE_LOST = "database-lost"
-    APP_NOT_LOADING = "app-not-loading"
-    RELEASE_FAILED = "release-failed"
-    CONSUMER_TIMEOUT = "consumer-timeout"
-    VISIBILITY_TIMEOUT = "visibility-timeout"
-    TASK_ENDS_WORKERS = "task-ends-workers"
-    TASK_LOOPS = "task-loops"
-    WORKER_RESTARTS = "worker-restarts"
-    TASKS_STRANDED = "tasks-stranded"
-    LIMIT_NOT_PERMITTED = "limit-not-permitted"
-    QUEUE_PAUSED = "queue-paused"
-    INSTANCE_NOT_RUNNING = "instance-not-running"
-    NO_CONSUMER = "no-consumer"
-    SUBTASK_DEADLOCK = "subtask-deadlock"
-    PREFETCH_FULL = "prefetch-full"
-    CONSUMER_STALLED = "consumer-stalled"
-    SLOTS_UNUSED = "slots-unused"
-    TASKS_HELD = "tasks-held"
-    TASK_HANGS = "task-hangs"
-    WORKER_DIFFERS = "worker-differs"
-    TASK_SLOWER = "task-slower"
-    TASK_FLOODS = "task-floods"
-    QUEUE_FULL = "queue-full"
-    LIMIT_TOO_LOW = "limit-too-low"
-    SLOTS_BUSY = "slots-busy"
-    UNMANAGED_WORKER = "unmanaged-worker"
-    NO_PROGRESS = "no-progress"
-    FALLING_BEHIND = "falling-behind"
-    QUEUE_SHARED = "queue-shared"
-    TASK_NOT_REGISTERED = "task-not-registered"
-    MESSAGE_REFUSED = "message-refused"
-    TASKS_EXPIRED = "tasks-expired"
-    SENT_ELSEWHERE = "sent-elsewhere"
-    WORKFLOW_BROKEN = "workflow-broken"
-    WORKFLOW_STALLED = "workflow-stalled"
-    TASKS_FAILING = "tasks-failing"
-    TASKS_DYING = "tasks-dying"
-    TASKS_LOST = "tasks-lost"
-    OUTCOMES_UNKNOWN = "outcomes-unknown"
-    TASKS_DOUBLED = "tasks-doubled"
-    TASKS_DISCARDED = "tasks-discarded"
-    TASKS_POSTPONED = "tasks-postponed"
-    TASKS_STOPPED = "tasks-stopped"
-    SCHEDULE_NOT_SENT = "schedule-not-sent"
-    BEAT_DOUBLED = "beat-doubled"
-    DISK_NEARLY_FULL = "disk-nearly-full"
-    MEMORY_GROWING = "memory-growing"
-    SCALING_LIMITED = "scaling-limited"
-    EVENTS_MISSING = "events-missing"
-    FAILURES_NOT_KEPT = "failures-not-kept"
-    ADDITION_MISSING = "addition-missing"
-    BRANCH_FENCED = "branch-fenced"
-    ROTATION_UNFINISHED = "rotation-unfinished"
-    TOKENS_REFUSED = "tokens-refused"
-    CLOCK_DIFFERS = "clock-differs"
-    ALERT_UNDELIVERED = "alert-undelivered"
-    SCHEDULE_LATE = "schedule-late"
-    SCHEDULE_FAILING = "schedule-failing"
-    WAITS_LONGER = "waits-longer"
-    QUEUE_DEEP = "queue-deep"
-
 
 #: These are effects of other causes, so they come last, even after uncertain causes.
 _EFFECTS: Final = frozenset(each for each in Cause if each.rank >= Cause.SCHEDULE_LATE.rank)
@@ -175,6 +98,36 @@ def subjects_of(finding: Finding) -> tuple[str, ...]:
     if finding.instances and (not named or finding.cause is Cause.INSTANCE_NOT_RUNNING):
         return finding.instances
     return (named or (finding.remedy.branch if finding.remedy else "") or finding.app,)
+
+
+def alert_of(finding: Finding) -> AlertKey | None:
+    """Return the alert that a finding raises when it lasts, if it raises one."""
+    cause = finding.cause
+    kind = cause.raises
+    subject = finding.broker or finding.name or finding.queue or finding.app
+    if finding.observation is not None and cause.observed:
+        kind = cause.observed[0 if finding.is_certain else -1]
+        subject = subjects_of(finding)[0]
+    elif kind == NamedAlert.QUEUE_UNCONSUMED:
+        subject = finding.queue  # an instance that is down has one only while messages wait
+    elif kind == NamedAlert.QUEUE_STUCK:
+        subject = finding.broker or finding.queue or finding.app or finding.name
+    elif kind == Cause.MEMORY_GROWING:
+        subject = finding.instances[0]
+    return AlertKey(kind, subject, finding.app or None) if kind and subject else None
+
+
+def by_alert(findings: Iterable[Finding]) -> dict[AlertKey, list[Finding]]:
+    """Group findings by the alerts that they raise."""
+    groups: dict[AlertKey, list[Finding]] = {}
+    for finding in findings:
+        if key := alert_of(finding):
+            groups.setdefault(key, []).append(finding)
+    return groups
+
+
+def alert_reason(finding: Finding) -> str:
+    return finding.observation or finding.reason.removesuffix(".")
 
 
 class Basis(Struct, frozen=True):

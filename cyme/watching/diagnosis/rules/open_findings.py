@@ -17,9 +17,9 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct
 
+from cyme.models.catalogue import Ends
 from cyme.values import replace
 from cyme.watching.diagnosis.rules.case import MINUTE_S, Case
-from cyme.watching.diagnosis.rules.catalogue import CATALOGUE, Ends
 from cyme.watching.diagnosis.rules.effects import GENERAL, without_effects
 from cyme.watching.diagnosis.rules.findings import (
     Diagnosis,
@@ -130,7 +130,7 @@ def _is_replaced(finding: Finding, fresh: Collection[Finding]) -> bool:
 def _has_recovered(earlier: _Open, case: Case) -> bool:
     if case.queue.depth is None:
         return _has_moved(case, earlier.seen_at)
-    match CATALOGUE[earlier.finding.cause].ends:
+    match earlier.finding.cause.entry.ends:
         case Ends.WHEN_WORK_MOVES:
             return not case.waiting or _has_moved(case, earlier.seen_at)
         case Ends.WHEN_QUEUE_DRAINS:

@@ -40,13 +40,6 @@ from cyme.worker_protocol.outbox import BLOCKED, REFUSED, UNREACHABLE
 #: The rules for rates and standstills look back for at most this many seconds.
 BLIND_S: Final = 90.0
 
-#: The causes that dropped events can feign.
-_FEIGNED: Final = frozenset({
-    Cause.CONSUMER_STALLED, Cause.SLOTS_UNUSED, Cause.SLOTS_BUSY, Cause.WORKER_DIFFERS,
-    Cause.TASK_FLOODS, Cause.NO_PROGRESS, Cause.FALLING_BEHIND, Cause.QUEUE_SHARED,
-    Cause.WORKFLOW_STALLED, Cause.TASKS_STOPPED,
-})  # fmt: skip
-
 _OF_WORKERS: Final = frozenset({Reason.EVENTS_LOST, Reason.EVENTS_DELAYED})
 
 _OWN_DROPS: Final[dict[str, str]] = {
@@ -135,7 +128,7 @@ def rests_on_gap(facts: Facts, statement: Statement) -> bool:
         return isinstance(statement, RuledOut) and _may_lack_events(facts)
     if statement.cause is Cause.INSTANCE_NOT_RUNNING:
         return _may_be_reconnecting(facts, statement)
-    return statement.cause in _FEIGNED and _may_lack_events(facts)
+    return statement.cause.entry.needs_events and _may_lack_events(facts)
 
 
 def _may_be_reconnecting(facts: Facts, finding: Finding) -> bool:

@@ -39,6 +39,7 @@ from typing import Final
 from msgspec import Struct
 
 from cyme.base.text.words import listed
+from cyme.models.catalogue import Blame
 from cyme.models.records import Release, ReleaseState
 from cyme.models.releases import STRANDING, is_admitted
 from cyme.values import replace
@@ -61,13 +62,6 @@ _INCOMPLETE: Final = "incomplete"
 
 _STRANDED: Final = frozenset({Cause.NO_CONSUMER, Cause.SENT_ELSEWHERE})
 
-_BACKLOG: Final = frozenset({
-    Cause.PREFETCH_FULL, Cause.TASKS_HELD, Cause.WORKER_DIFFERS, Cause.TASK_SLOWER,
-    Cause.TASK_FLOODS, Cause.QUEUE_FULL, Cause.LIMIT_TOO_LOW, Cause.SLOTS_BUSY,
-    Cause.FALLING_BEHIND, Cause.TASKS_EXPIRED, Cause.SCALING_LIMITED, Cause.SCHEDULE_LATE,
-    Cause.SLOTS_UNUSED, Cause.WAITS_LONGER, Cause.QUEUE_DEEP,
-})  # fmt: skip
-
 _IF_RECURRING: Final = frozenset({Cause.TASKS_EXPIRED, Cause.WORKFLOW_STALLED, Cause.TASKS_DOUBLED})
 
 _REFUSED: Final = frozenset({Cause.TASK_NOT_REGISTERED, Cause.MESSAGE_REFUSED})
@@ -76,22 +70,6 @@ _OF_AWAITED_TASKS: Final = frozenset({Cause.TASK_NOT_REGISTERED, Cause.WORKFLOW_
 
 #: A platform causes none of these by stopping or killing workers.
 _NOT_OF_PLATFORM: Final = _REFUSED | {Cause.TASKS_EXPIRED, Cause.SUBTASK_DEADLOCK}
-
-_NOT_OF_CODE: Final = frozenset({
-    Cause.BROKER_AWAY, Cause.BROKER_FULL, Cause.BROKER_DROPS, Cause.BRANCH_FAILED,
-    Cause.RELEASE_FAILED, Cause.TASKS_STRANDED, Cause.QUEUE_PAUSED, Cause.UNMANAGED_WORKER,
-    Cause.TASKS_STOPPED, Cause.SCHEDULE_NOT_SENT, Cause.BEAT_DOUBLED, Cause.ADDITION_MISSING,
-    Cause.EVENTS_MISSING, Cause.FAILURES_NOT_KEPT, Cause.TASKS_DISCARDED, Cause.TASKS_POSTPONED,
-    Cause.CLOCK_DIFFERS, Cause.OUTCOMES_UNKNOWN,
-})  # fmt: skip
-
-#: These findings cannot replace those of the trial. They compare a task with its past, so they
-#: would blame the release for an outage that hits the old workers too. They also need more failures
-#: than a rare task has during a trial, and a minute for a task that hangs.
-_COMPARED: Final = frozenset({
-    Cause.APP_NOT_LOADING, Cause.INSTANCE_NOT_RUNNING, Cause.TASK_HANGS, Cause.TASKS_FAILING,
-    Cause.WORKFLOW_BROKEN, Cause.SCHEDULE_FAILING, Cause.TASKS_DYING, Cause.TASKS_LOST,
-})  # fmt: skip
 
 
 class Health(Struct, frozen=True, kw_only=True):
@@ -298,18 +276,19 @@ def _is_new(release: Release, finding: Finding) -> bool | None:
 
 def _is_brought(release: Release, finding: Finding, tasks: Comparison) -> bool:
     cause = finding.cause
+    blame = cause.entry.blame
     may_be_of_stranger = cause in _REFUSED and len(finding.tasks) == 1
-    if cause in _COMPARED or finding.may_pass or may_be_of_stranger:
+    if blame is Blame.BY_THE_TRIAL or finding.may_pass or may_be_of_stranger:
         return False
     if cause in _STRANDED:
         return STRANDING not in (release.waived or ())
     if cause is Cause.SLOTS_UNUSED and any(tasks.of(each).retried for each in finding.instances):
         return False  # a try that ends in a retry uses a slot, and is no finished task
-    if cause in _BACKLOG:
+    if blame is Blame.IF_NEW_WORKERS_LAG:
         is_theirs = not finding.instances or not tasks.lagging.isdisjoint(finding.instances)
         return bool(tasks.lagging) and is_theirs
     names_only_new_workers = all(is_admitted(release, each) for each in finding.instances)
-    return cause not in _NOT_OF_CODE | _IF_RECURRING and names_only_new_workers
+    return blame is not Blame.NEVER and cause not in _IF_RECURRING and names_only_new_workers
 
 
 def _recurs(finding: Finding, earlier: Mapping[str, Finding]) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from cyme.watching.review.rules import (
     commits,
@@ -28,61 +28,19 @@ from cyme.watching.review.rules.rule import (
     for_each_task_with_workers,
 )
 
-
-class _Entry(NamedTuple):
-    rule: Rule
-    if_passed: str
-
-
-CHECKS: Final[Mapping[Check, _Entry]] = {
-    Check.REDIS_FILLING: _Entry(
-        redis_memory.filling,
-        "Redis has room, and does not fill up.",
-    ),
-    Check.EARLY_ACK: _Entry(
-        for_each_task_with_workers(early_acks.lost_at_stops),
-        "No task that is acknowledged early gets lost with its workers.",
-    ),
-    Check.VISIBILITY_TIMEOUT_NEAR: _Entry(
-        redelivery.visibility_timeouts,
-        "No run or countdown comes near the visibility timeout.",
-    ),
-    Check.CONSUMER_TIMEOUT_NEAR: _Entry(
-        redelivery.consumer_timeouts,
-        "No run or countdown comes near the default consumer timeout.",
-    ),
-    Check.TOO_MANY_PROCESSES: _Entry(
-        containers.too_many_processes,
-        "The processes of each worker fit the limits of its container.",
-    ),
-    Check.INTERVAL_NEVER_DUE: _Entry(
-        intervals.never_due,
-        "No interval of a beat is overdue.",
-    ),
-    Check.NO_TIME_LIMIT: _Entry(
-        for_each_task_with_workers(time_limits.unbounded),
-        "No task without a time limit runs far longer than usual.",
-    ),
-    Check.PERIODIC_OVERLAP: _Entry(
-        for_each_task(overlaps.overlapping),
-        "No periodic task overlaps with itself.",
-    ),
-    Check.SENT_BEFORE_COMMIT: _Entry(
-        for_each_task(commits.sent_too_early),
-        "No task misses a row that its retry finds.",
-    ),
-    Check.RETRY_WITHOUT_BACKOFF: _Entry(
-        for_each_task(retries.without_backoff),
-        "No task retries in bursts without back-off.",
-    ),
-    Check.SHORT_BEHIND_LONG: _Entry(
-        for_each_task_with_workers(mixed_queues.holds_up_short_tasks),
-        "No short task waits behind a long task of another name.",
-    ),
-    Check.CELERY_TOO_OLD: _Entry(
-        versions.too_old,
-        "The workers' Celery works with the next version of the broker.",
-    ),
+RULES: Final[Mapping[Check, Rule]] = {
+    Check.REDIS_FILLING: redis_memory.filling,
+    Check.EARLY_ACK: for_each_task_with_workers(early_acks.lost_at_stops),
+    Check.VISIBILITY_TIMEOUT_NEAR: redelivery.visibility_timeouts,
+    Check.CONSUMER_TIMEOUT_NEAR: redelivery.consumer_timeouts,
+    Check.TOO_MANY_PROCESSES: containers.too_many_processes,
+    Check.INTERVAL_NEVER_DUE: intervals.never_due,
+    Check.NO_TIME_LIMIT: for_each_task_with_workers(time_limits.unbounded),
+    Check.PERIODIC_OVERLAP: for_each_task(overlaps.overlapping),
+    Check.SENT_BEFORE_COMMIT: for_each_task(commits.sent_too_early),
+    Check.RETRY_WITHOUT_BACKOFF: for_each_task(retries.without_backoff),
+    Check.SHORT_BEHIND_LONG: for_each_task_with_workers(mixed_queues.holds_up_short_tasks),
+    Check.CELERY_TOO_OLD: versions.too_old,
 }
 
 
@@ -90,14 +48,13 @@ def review(facts: ReviewFacts) -> Review:
     if failure := facts.broker.failure:
         why = f"{facts.broker.broker} cannot be used: {failure}"
         return Review(unknown=(Unknown("", why),))
-    return together(_outcome(check, facts) for check in CHECKS)
+    return together(_outcome(check, facts) for check in Check)
 
 
 def _outcome(check: Check, facts: ReviewFacts) -> Review:
-    rule, if_passed = CHECKS[check]
-    made = list(rule(facts))
+    made = list(RULES[check](facts))
     return Review(
         items=tuple(each for each in made if isinstance(each, Item)),
         unknown=tuple(Unknown(check, each.why) for each in made if isinstance(each, Doubt)),
-        passed=(Passed(check, if_passed),) if Fine() in made else (),
+        passed=(Passed(check, check.if_passed),) if Fine() in made else (),
     )

@@ -3,31 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
 from typing import Final
 
 from msgspec import Struct
 
+from cyme.models.catalogue import Check as Check  # noqa: PLC0414 - rules take it with Item
+
 #: The most items of one check. The gravest stay.
 ITEMS_MAX: Final = 20
-
-
-class Check(StrEnum):
-    """The name of a check, and of its items. One that finds a greater harm comes first."""
-
-    REDIS_FILLING = "redis-filling"
-    EARLY_ACK = "early-ack"
-    VISIBILITY_TIMEOUT_NEAR = "visibility-timeout-near"
-    CONSUMER_TIMEOUT_NEAR = "consumer-timeout-near"
-    TOO_MANY_PROCESSES = "too-many-processes"
-    INTERVAL_NEVER_DUE = "interval-never-due"
-    NO_TIME_LIMIT = "no-time-limit"
-    PERIODIC_OVERLAP = "periodic-overlap"
-    SENT_BEFORE_COMMIT = "sent-before-commit"
-    RETRY_WITHOUT_BACKOFF = "retry-without-backoff"
-    SHORT_BEHIND_LONG = "short-behind-long"
-    CELERY_TOO_OLD = "celery-too-old"
-
 
 _RANKS: Final = {check.value: rank for rank, check in enumerate(Check)}
 
