@@ -115,8 +115,18 @@ class FileNoteReply(msgspec.Struct, frozen=True, kw_only=True):
     text: str
 
 
+class ReservationReply(msgspec.Struct, frozen=True, kw_only=True):
+    """A clause that qualifies an answer. If ``is_unknown``, it says what Cyme cannot know."""
+
+    text: str
+    is_unknown: bool
+
+
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     """The diagnosis: the first finding is the cause, and ``verdict`` is the answer in one line.
+
+    ``answer`` is the short form of ``verdict``. If nothing is stuck and ``is_whole`` is true,
+    ``verdict`` adds the ``reservations``, and then ``basis_text``, which is a sentence.
 
     ``is_whole`` is false where evidence is missing, which ``unknown`` names. ``waiting`` counts the
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
@@ -130,6 +140,9 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     is_whole: bool
     summary: str
     verdict: str
+    answer: str
+    reservations: Sequence[ReservationReply]
+    basis_text: str
     basis: BasisReply
     findings: Sequence[FindingReply]
     muted: Sequence[FindingReply]
@@ -215,11 +228,14 @@ class DiagnosisResource(Resource):
             ]
             for part in (diagnosis.findings, accepted)
         )
-        verdict = diagnosis.verdict(has_muted=bool(muted))
+        has_muted = bool(muted)
         return reply(
             DiagnosisReply,
             diagnosis,
-            verdict=verdict,
+            verdict=diagnosis.verdict(has_muted=has_muted),
+            answer=diagnosis.answer(has_muted=has_muted),
+            reservations=diagnosis.reservations(has_muted=has_muted),
+            basis_text=str(diagnosis.basis),
             findings=findings,
             muted=muted,
             as_of=now,

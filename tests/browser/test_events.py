@@ -94,6 +94,9 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
         muted=(),
         as_of=0.0,
         verdict=found.summary,
+        answer=found.summary,
+        reservations=(),
+        basis_text="",
         fleet_file=(),
         warnings=(),
     )

@@ -21,8 +21,16 @@ HANGS = {
 def test_a_verdict_is_short_and_folds_what_cyme_cannot_know(cluster, open_page, axe):
     page = open_page(cluster[0], "/admin/about")
     unseen = "Cyme cannot see how 4 tasks of shop.index ended"
-    verdict = f"Nothing is stuck, but {unseen}, and 1 periodic task stopped. Checked 1 queue."
-    why = {"findings": [], "is_whole": True, "unknown": [], "verdict": verdict}
+    why = {
+        "findings": [],
+        "is_whole": True,
+        "answer": "Nothing is stuck.",
+        "reservations": [
+            {"text": unseen, "is_unknown": True},
+            {"text": "1 periodic task stopped", "is_unknown": False},
+        ],
+        "basis_text": "Checked 1 queue.",
+    }
     page.route("**/cluster/why/", lambda route: route.fulfill(json=why))
     page.evaluate(GO, "/admin/")
     notice = page.locator(".notice[data-kind=ok]")

@@ -5,9 +5,11 @@ import json
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.client import Client
+from cyme.client.replies.health import DiagnosisInfo
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
-from cyme.watching.diagnosis.rules.findings import Diagnosis
+from cyme.watching.diagnosis.rules.findings import Basis, Diagnosis
 from tests.support import WALL_S
 
 TASK = "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa"
@@ -81,11 +83,37 @@ def test_an_instance_is_described_with_the_tasks_that_it_holds(cli):
     assert any(line.split()[:3] == [TASK, "mail", "active"] for line in lines)
 
 
-def test_a_verdict_with_a_reservation_does_not_repeat_that_nothing_is_stuck(cli, monkeypatch):
-    verdict = "Nothing is stuck, but 1 worker ended without a shutdown a moment ago."
-    monkeypatch.setattr(Diagnosis, "verdict", lambda *_, **__: verdict)
-    lines = ["Nothing is stuck.", "But 1 worker ended without a shutdown a moment ago."]
+@pytest.fixture
+def reserved_verdict(branch, monkeypatch):
+    unseen = "Cyme cannot see the tasks of w2"
+    found = Diagnosis(basis=Basis(queues=1, died=1), notes=(unseen,), unknown_notes=(unseen,))
+    monkeypatch.setattr(branch.service.diagnoses, "why", lambda *_: found)
+    return [unseen, "1 worker ended without a shutdown a moment ago"], str(found.basis)
+
+
+def test_a_verdict_with_a_reservation_does_not_repeat_that_nothing_is_stuck(cli, reserved_verdict):
+    (unseen, died), checked = reserved_verdict
+    lines = ["Nothing is stuck.", f"But {unseen}, and {died}. {checked}"]
     assert cli("why").lines == cli("status").lines[-2:] == lines
+
+
+def test_the_parts_of_a_verdict_have_their_own_fields(cli, reserved_verdict):
+    (unseen, died), checked = reserved_verdict
+    found = json.loads(cli("why -o json").out)
+    assert found["verdict"] == f"Nothing is stuck, but {unseen}, and {died}. {checked}"
+    assert (found["answer"], found["basis_text"]) == ("Nothing is stuck.", checked)
+    assert found["reservations"] == [
+        {"text": unseen, "is_unknown": True},
+        {"text": died, "is_unknown": False},
+    ]
+
+
+def test_the_verdict_of_an_earlier_branch_is_shown_whole(cli, monkeypatch):
+    verdict = "Nothing is stuck, but 1 periodic task stopped arriving. Checked 1 queue."
+    earlier = DiagnosisInfo({"summary": "orders is empty.", "verdict": verdict})
+    monkeypatch.setattr(Client, "why", lambda *_, **__: earlier)
+    assert cli("why").lines == ["orders is empty.", verdict]
+    assert cli("status").lines[-1] == verdict
 
 
 def test_an_id_without_a_record_is_called_so_before_what_may_hold_it_up(cli, branch):

@@ -97,14 +97,14 @@ def status(session: CommandSession, names: Sequence[str], quiet: bool) -> int:
             columns = kinds.INSTANCES.titled(*_OF_INSTANCES)
             print_result(session, {"items": rows}, table(session, columns, rows))
         return Exit.OK if all(row.state == "running" for row in rows) else Exit.FAILED
-    cluster = _cluster(session)
+    diagnosis = _diagnosis(session)
+    cluster = _cluster(session, diagnosis)
     if not quiet:
-        print_result(session, cluster._asdict(), _lines(session, cluster))
+        print_result(session, cluster._asdict(), _lines(session, cluster, diagnosis))
     return Exit.OK if cluster.ok else Exit.FAILED
 
 
-def _cluster(session: CommandSession) -> _Status:
-    diagnosis = _diagnosis(session)
+def _cluster(session: CommandSession, diagnosis: DiagnosisInfo) -> _Status:
     instances = rows_of(session, kinds.INSTANCES, RowFilter())
     branches = infos(session.client.all_branches())
     cluster = session.client.cluster()
@@ -215,7 +215,7 @@ def _branches_lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
         yield f"gone       {one_line(listed(list(cluster.gone)))} (no instance is left there)"
 
 
-def _lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
+def _lines(session: CommandSession, cluster: _Status, diagnosis: DiagnosisInfo) -> Iterator[str]:
     if not cluster.instances and cluster.branches == {"alive": 1} and session.is_watch:
         yield _watched_line(session, cluster.unmanaged_workers)
     else:
@@ -224,8 +224,7 @@ def _lines(session: CommandSession, cluster: _Status) -> Iterator[str]:
     yield from _waiting_lines(cluster)
     yield from _warning_lines(session, cluster)
     if cluster.ok:
-        well = "All is well, apart from what is muted." if cluster.muted else "All is well."
-        yield from verdict_lines(session, cluster.verdict or well, Paint.GOOD)
+        yield from verdict_lines(session, diagnosis)
         yield from muted_lines(cluster.muted)
         return
     if findings := cluster.findings:

@@ -70,13 +70,7 @@ def _diagnosis(
         yield one_line(diagnosis.task_state)
         yield ""
     if not diagnosis.findings:
-        paint = Paint.GOOD if diagnosis.is_whole else Paint.BUSY
-        verdict = diagnosis.verdict if is_about_all and diagnosis.is_whole else None
-        lines = [diagnosis.summary, verdict] if verdict else [diagnosis.summary]
-        if verdict and verdict.startswith(diagnosis.summary.removesuffix(".")):
-            lines = [verdict]  # it repeats the summary
-        yield from verdict_lines(session, lines[0], paint)
-        yield from map(one_line, lines[1:])
+        yield from _summary_lines(session, diagnosis, is_about_all=is_about_all)
     yield from finding_lines(session, diagnosis.findings)
     yield from muted_lines(diagnosis.muted)
     for title, texts in (
@@ -88,14 +82,26 @@ def _diagnosis(
             yield f"{title}: {one_line('; '.join(texts))}."
 
 
-def verdict_lines(session: CommandSession, verdict: str, paint: Paint) -> Iterator[str]:
-    """Yield the answer in colour, and its reservations below it."""
-    answer, _, reservations = one_line(verdict).partition(", but ")
-    if reservations:
-        yield session.painted(f"{answer}.", paint)
-        yield f"But {reservations}"
-    else:
-        yield session.painted(answer, paint)
+def _summary_lines(
+    session: CommandSession, diagnosis: DiagnosisInfo, *, is_about_all: bool
+) -> Iterator[str]:
+    has_verdict = is_about_all and diagnosis.is_whole and diagnosis.verdict
+    if has_verdict and diagnosis.answer == diagnosis.summary:
+        yield from verdict_lines(session, diagnosis)
+        return
+    paint = Paint.GOOD if diagnosis.is_whole else Paint.BUSY
+    yield session.painted(one_line(diagnosis.summary), paint)
+    if has_verdict:
+        yield one_line(diagnosis.verdict)
+
+
+def verdict_lines(session: CommandSession, diagnosis: DiagnosisInfo) -> Iterator[str]:
+    """Yield an answer without findings in colour, and its reservations below it."""
+    if clauses := [each.text for each in diagnosis.reservations]:
+        yield session.painted(one_line(diagnosis.answer), Paint.GOOD)
+        yield one_line(f"But {', and '.join(clauses)}. {diagnosis.basis_text}")
+    else:  # a branch that does not run gives no verdict
+        yield session.painted(one_line(diagnosis.verdict or "All is well."), Paint.GOOD)
 
 
 def finding_lines(session: CommandSession, findings: Sequence[FindingInfo]) -> Iterator[str]:

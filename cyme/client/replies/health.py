@@ -159,6 +159,13 @@ class NewMuteInfo(MuteInfo):
     ignored_by: Sequence[str]
 
 
+class ReservationInfo(TypedInfo):
+    """A clause that qualifies an answer. If ``is_unknown``, it says what Cyme cannot know."""
+
+    text: str
+    is_unknown: bool
+
+
 class BasisInfo(TypedInfo):
     """The evidence for an answer without findings.
 
@@ -243,6 +250,9 @@ class FileNoteInfo(TypedInfo):
 class DiagnosisInfo(TypedInfo):
     """The diagnosis: the first finding is the cause, and ``verdict`` is the answer in one line.
 
+    ``answer`` is the short form of ``verdict``. If nothing is stuck and ``is_whole`` is true,
+    ``verdict`` adds the ``reservations``, and then ``basis_text``, which is a sentence.
+
     ``is_whole`` is false where evidence is missing, which ``unknown`` names. ``waiting`` counts the
     tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
     A finding that a mute covers is in ``muted``, and not in ``findings``. ``warnings`` has a clause
@@ -255,6 +265,9 @@ class DiagnosisInfo(TypedInfo):
     is_whole: bool = True
     summary: str
     verdict: str
+    answer: str
+    reservations: Sequence[ReservationInfo]
+    basis_text: str
     basis: BasisInfo
     findings: Sequence[FindingInfo]
     muted: Sequence[FindingInfo]

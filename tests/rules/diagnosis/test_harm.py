@@ -196,5 +196,7 @@ def test_a_cured_task_counts_once_in_any_order_of_its_events():
 def test_all_is_not_well_once_a_worker_has_taken_tasks_without_events():
     idle = worker()
     taking = replace(idle, answer=replace(idle.answer, eventless={"index": 40, "mail": 3}))
-    verdict = Broker().run("...").diagnosis(workers=[taking]).verdict(has_muted=False)
+    found = Broker().run("...").diagnosis(workers=[taking])
+    assert [each.is_unknown for each in found.reservations(has_muted=False)] == [True]
+    verdict = found.verdict(has_muted=False)
     assert verdict.startswith("Nothing is stuck, but Cyme cannot see how 40 tasks of index ended")

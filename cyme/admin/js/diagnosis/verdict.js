@@ -37,15 +37,8 @@ export function verdictPanel(/** @type {Context} */ context) {
     }
     askIn(document.hidden ? SOON_MS : PERIOD_MS);
   };
-  const show = async (
-    /** @type {Partial<Schema.DiagnosisReply>} */ {
-      findings: found,
-      muted = [],
-      is_whole: isWhole,
-      unknown,
-      verdict = "",
-    },
-  ) => {
+  const show = async (/** @type {Partial<Schema.DiagnosisReply>} */ diagnosis) => {
+    const { findings: found, muted = [], is_whole: isWhole, unknown, verdict } = diagnosis;
     const all = [...found, ...muted];
     // A calm Overview does not load the code of findings.
     if (all.length) {
@@ -61,7 +54,7 @@ export function verdictPanel(/** @type {Context} */ context) {
     const wasOpen = summary.querySelector("details")?.open;
     refill(summary, [isWhole, isWhole || unknown, verdict], () =>
       isWhole
-        ? calmNotice(verdict)
+        ? calmNotice(diagnosis)
         : notice({ kind: "warn", title: "Not everything could be checked", body: foldedList(NOT_KNOWN, unknown) }),
     );
     if (wasOpen) summary.querySelector("details")?.setAttribute("open", "");
@@ -78,19 +71,17 @@ export function verdictPanel(/** @type {Context} */ context) {
   return { node: h("div", { class: "stack" }, summary, attention), update, destroy };
 }
 
-/** A verdict without a finding reads "ANSWER, but CLAUSE, and CLAUSE. BASIS", or "ANSWER. BASIS". */
-function calmNotice(/** @type {string} */ verdict) {
-  const [, answer, reservations, basis] = /^(.*?)(?:, but (.*))?\. ([^.]*\.)$/s.exec(verdict) ?? [];
-  if (!answer) return notice({ kind: "ok", title: verdict });
-  const clauses = reservations?.split(", and ") ?? [];
-  const unknown = clauses.filter((clause) => clause.startsWith("Cyme cannot "));
-  const known = clauses.filter((clause) => !unknown.includes(clause));
+function calmNotice(/** @type {Partial<Schema.DiagnosisReply>} */ diagnosis) {
+  const { verdict, answer, reservations = [], basis_text: basis } = diagnosis;
+  const known = reservations.filter((each) => !each.is_unknown).map((each) => each.text);
+  const unknown = reservations.filter((each) => each.is_unknown).map((each) => each.text);
   const body = [
     known.length > 0 && h("p", {}, `But ${known.join(", and ")}.`),
     h("p", {}, basis),
     foldedList(NOT_KNOWN, unknown),
   ];
-  return notice({ kind: "ok", title: `${answer}.`, body });
+  // During an upgrade, a load balancer may pass the request to a branch that sends only the verdict.
+  return notice({ kind: "ok", title: answer ?? verdict, body });
 }
 
 /** Returns a text that changes when the stream reports something that may change the diagnosis. */

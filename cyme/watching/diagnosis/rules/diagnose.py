@@ -219,6 +219,7 @@ def _summed_up(facts: Facts, made: Sequence[Statement]) -> Diagnosis:
         is_whole=not (doubts or is_unchecked),
         late_steps_of=tuple(each.late_step_of for each in doubts if each.late_step_of),
         notes=tuple(each.text for each in notes),
+        unknown_notes=tuple(each.text for each in notes if each.is_unknown),
         basis=basis,
     )
 

@@ -28,6 +28,10 @@ MANY_FAILURES: Final = 200
 #: The advice for a doubt that time resolves.
 ASK_AGAIN: Final = "ask again in a minute"
 
+_UNCOUNTED: Final = (
+    "Cyme cannot see whether watched workers drop messages (the senders need task_send_sent_event)"
+)
+
 #: These are effects of other causes, so they come last, even after uncertain causes.
 _EFFECTS: Final = frozenset(each for each in Cause if each.rank >= Cause.SCHEDULE_LATE.rank)
 
@@ -174,6 +178,13 @@ class Basis(Struct, frozen=True):
         )
 
 
+class Reservation(Struct, frozen=True):
+    """A clause that forbids the words "All is well", although it is no finding."""
+
+    text: str
+    is_unknown: bool = False  # whether it says what Cyme cannot know
+
+
 class Diagnosis(Struct, frozen=True, kw_only=True):
     """The result of a diagnosis.
 
@@ -188,6 +199,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         backlogs: The sum of both for each queue in which tasks wait.
         has_basis: Without this mark, Cyme 0.7 discards ``basis``.
         notes: Clauses about what is no finding, and is still worth knowing.
+        unknown_notes: Those of ``notes`` that say what Cyme cannot know. Cyme 0.7 sends none.
         task_state: Where the task of a question is, unless a finding names that task.
     """
 
@@ -203,6 +215,7 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
     basis: Basis = Basis()
     has_basis: bool = True
     notes: tuple[str, ...] = ()
+    unknown_notes: tuple[str, ...] = ()
     task_state: str = ""
 
     @property
@@ -231,17 +244,28 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         # Workers may run that no app names.
         return "Cyme has no finding" if self.basis.is_empty else "Nothing is stuck"
 
+    @property
+    def _is_calm(self) -> bool:
+        return self.is_whole and not self.findings
+
     def verdict(self, *, has_muted: bool) -> str:
         """Return the answer in one line. Without a finding, it names what it rests on."""
-        if self.findings or not self.is_whole:
-            return self.summary
-        muted = ", apart from what is muted" if has_muted else ""
-        if buts := self._reservations(has_muted=has_muted):
-            return f"{self._no_finding}{muted}, but {', and '.join(buts)}. {self.basis}"
-        return f"{self._no_finding if self.basis.is_empty else 'All is well'}{muted}. {self.basis}"
+        answer = self.answer(has_muted=has_muted)
+        if buts := [each.text for each in self.reservations(has_muted=has_muted)]:
+            answer = f"{answer.removesuffix('.')}, but {', and '.join(buts)}."
+        return f"{answer} {self.basis}" if self._is_calm else answer
 
-    def _reservations(self, *, has_muted: bool) -> list[str]:
-        """Return what is no finding, and still forbids the words "All is well"."""
+    def answer(self, *, has_muted: bool) -> str:
+        """Return the verdict without its reservations and its basis."""
+        if not self._is_calm:
+            return self.summary
+        is_well = not (self.basis.is_empty or self.reservations(has_muted=has_muted))
+        muted = ", apart from what is muted" if has_muted else ""
+        return f"{'All is well' if is_well else self._no_finding}{muted}."
+
+    def reservations(self, *, has_muted: bool) -> list[Reservation]:
+        if not self._is_calm:
+            return []
         basis = self.basis
         buts = list(self.notes[:SHOWN_MAX])
         if basis.failed >= MANY_FAILURES and not has_muted:
@@ -254,11 +278,8 @@ class Diagnosis(Struct, frozen=True, kw_only=True):
         if basis.overdue:
             buts.append(f"{counted(basis.overdue, 'periodic task')} stopped arriving")
         if basis.uncounted:
-            buts.append(
-                "Cyme cannot see whether watched workers drop messages (the senders need "
-                "task_send_sent_event)"
-            )
-        return buts
+            buts.append(_UNCOUNTED)
+        return [Reservation(each, each in {*self.unknown_notes, _UNCOUNTED}) for each in buts]
 
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
@@ -288,4 +309,5 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         backlogs=tuple(each for part in every for each in part.backlogs),
         basis=sum((part.basis for part in every), Basis()),
         notes=tuple(dict.fromkeys(text for part in every for text in part.notes)),
+        unknown_notes=tuple(dict.fromkeys(text for part in every for text in part.unknown_notes)),
     )

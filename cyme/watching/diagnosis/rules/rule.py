@@ -35,6 +35,7 @@ class Note(Struct, frozen=True):
 
     text: str
     may_be_loss: bool = False
+    is_unknown: bool = False  # whether it says what Cyme cannot know
 
 
 class RuledOut(Struct, frozen=True):

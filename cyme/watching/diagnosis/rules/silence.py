@@ -250,7 +250,8 @@ def events_off(facts: Facts) -> Iterator[Note]:
         it.instance for it in facts.concerned if it.runs and it.shortfall and it.shortfall.are_off
     ]
     if names:
-        yield Note(f"Cyme cannot see the tasks of {listed(names)} (no task events arrive)")
+        unseen = f"Cyme cannot see the tasks of {listed(names)} (no task events arrive)"
+        yield Note(unseen, is_unknown=True)
 
 
 def _cause_of(facts: Facts, shortfall: Shortfall) -> _Words:

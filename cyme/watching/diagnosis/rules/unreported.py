@@ -308,7 +308,8 @@ def unheard_ends(facts: Facts) -> Iterator[Note]:
         names = listed(sorted({each.name or "an unknown name" for each in facts.unheard}))
         yield Note(
             f"Cyme cannot tell how {counted(len(facts.unheard), 'task')} of {names} ended, because "
-            "it has missed events (see 'cyme get tasks --state UNKNOWN')"
+            "it has missed events (see 'cyme get tasks --state UNKNOWN')",
+            is_unknown=True,
         )
 
 

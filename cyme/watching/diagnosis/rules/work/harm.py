@@ -226,5 +226,6 @@ def eventless_tasks(facts: Facts) -> Iterator[Note]:
     if taken:
         yield Note(
             f"Cyme cannot see how {counted(taken.total(), 'task')} of {listed(sorted(taken))} "
-            "ended (such tasks send no events, so only the workers' logs have their errors)"
+            "ended (such tasks send no events, so only the workers' logs have their errors)",
+            is_unknown=True,
         )

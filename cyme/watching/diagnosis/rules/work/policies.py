@@ -30,7 +30,8 @@ def dropped_by_policy(facts: Facts) -> Iterator[Fallback | Note]:
     if unseen:
         yield Note(
             f"Cyme cannot see whether a policy of {facts.kind.name} drops messages that wait in "
-            f"{listed(unseen)} (the senders need task_send_sent_event)"
+            f"{listed(unseen)} (the senders need task_send_sent_event)",
+            is_unknown=True,
         )
 
 
