@@ -87,7 +87,6 @@ from cyme.api.task_charts import TaskChartsResource
 from cyme.api.task_failures import TaskFailuresResource
 from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
-from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
 from cyme.api.watched import WatchedAppGuard
 from cyme.api.workflows import WorkflowsResource
@@ -148,7 +147,6 @@ _RESOURCES = (
     DiagnosisResource,
     ReviewResource,
     RunningWorkersResource,
-    UnmanagedWorkersResource,
     AdoptionsResource,
     DryRunsResource,
     ComparisonsResource,

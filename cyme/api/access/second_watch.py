@@ -27,9 +27,9 @@ _OPEN: Final = (
     # These act on tasks and workers.
     "Flower",
     "QueuesResource.purge_queue",
+    "RunningWorkersResource.control_watched",
     "SchedulesResource.run_now",
     "TaskActionsResource.",
-    "UnmanagedWorkersResource.",
     "WorkflowsResource.",
     # These store nothing.
     "AlertTargetsResource.test_alert_target",

@@ -10,8 +10,8 @@ from cyme.api.flower.fleet import WatchedWorkers
 from cyme.api.flower.search import json_of
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, operation
 from cyme.api.parameters import Parameters
+from cyme.api.running_workers import ControlParameters
 from cyme.api.service.service import Service
-from cyme.api.unmanaged_workers import ControlParameters
 from cyme.api.workers import stats_shown
 from cyme.base.text.masking import masked_settings
 from cyme.errors import Conflict, DeadlineExceeded, Unavailable

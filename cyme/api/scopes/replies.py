@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from cyme.api.hosting.plans import DeployPlanReply
 from cyme.api.performance.replies import NamePerformanceReply
+from cyme.api.running_workers import UnmanagedWorkerReply
 from cyme.api.scopes.checks import Scoped
 from cyme.api.tasks import TaskDetailsReply
-from cyme.api.unmanaged_workers import UnmanagedWorkerReply
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workflows import WorkflowListReply, WorkflowReply
 

@@ -134,12 +134,10 @@ _TABLE: Final = {
     "Review": {"show_review": Rule(checks.one_app)},
     "RunningWorkers": {
         "list_workers": Rule(checks.one_app, narrow=replies.workers),
-        "list_groups": Rule(checks.one_app),
-        "delete_group": _BY_PATH,
-    },
-    "UnmanagedWorkers": {
         "list_unmanaged": Rule(narrow=replies.workers),
         "show_watched control_watched": Rule(checks.own_worker),
+        "list_groups": Rule(checks.one_app),
+        "delete_group": _BY_PATH,
     },
     "Adoptions": {"list_adoptions": _ROWS},
     "DryRuns": {"try_changes": Rule(checks.own_records)},
