@@ -31,7 +31,6 @@ from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
 from cyme.api.history.missing_periods import MissingPeriodsResource
 from cyme.api.history.outcomes import OutcomesResource
-from cyme.api.history.waiting_tasks import WaitingTasksResource
 from cyme.api.hosting.address import AddressResource
 from cyme.api.hosting.adoptions import AdoptionsResource
 from cyme.api.hosting.backups import BackupsResource
@@ -88,6 +87,7 @@ from cyme.api.task_failures import TaskFailuresResource
 from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
 from cyme.api.vitals import VitalsResource
+from cyme.api.waiting_tasks import WaitingTasksResource
 from cyme.api.watched import WatchedAppGuard
 from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported

@@ -9,7 +9,6 @@ from cyme.api.service.core import Core
 from cyme.api.service.parts import Parts
 from cyme.api.service.reporting import ReportingArea
 from cyme.watching.cancelling.freeing import IdFreeing
-from cyme.watching.cancelling.listing import WaitingSearch
 from cyme.watching.cancelling.run import CancelRun
 from cyme.watching.cancelling.use_cases import TaskCancelling
 from cyme.watching.diagnosis.periodic_tasks import PeriodicTasks
@@ -36,6 +35,7 @@ from cyme.watching.sending.by_name import TaskSending
 from cyme.watching.sending.use_cases import Tasks
 from cyme.watching.settling.facts import SettlingFacts
 from cyme.watching.settling.loop import Settling
+from cyme.watching.waiting.search import WaitingSearch
 from cyme.watching.waiting.use_cases import QueueTasks
 from cyme.watching.watch.pauses import QueuePauses
 from cyme.watching.watch.stored_pauses import StoredPauses
