@@ -1,16 +1,15 @@
-"""Queues: their declarations and their waiting tasks."""
+"""Queues: their declarations, statistics, pauses and purges."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
 from functools import partial
 from typing import Annotated, Any
 
 import msgspec
 
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
-from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters, whole
+from cyme.api.inputs import DeletionParameters, ListParameters, Name, QueueParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, Reply, reply
 from cyme.api.scopes.queue_apps import QueueApps
@@ -25,9 +24,6 @@ from cyme.watching.watch.pauses import Switched
 
 #: Timeout for a live query to a broker, in seconds.
 STATS_TIMEOUT_S = 5.0
-
-#: Maximum number of waiting tasks in one list.
-WAITING_MAX = 100
 
 
 class NewQueueParameters(QueueParameters, kw_only=True):  # type: ignore[misc, call-arg]
@@ -53,73 +49,6 @@ class PurgeParameters(msgspec.Struct, kw_only=True):
             description="a whole number, 0 or more: the number of messages that you expect",
         ),
     ]
-
-
-class WaitingParameters(msgspec.Struct, kw_only=True):
-    """How many tasks are listed."""
-
-    limit: Annotated[int, whole(1, WAITING_MAX)] = 20
-
-
-class WaitingTaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A task that waits in a queue; ``uuid`` is empty for a message that cannot be read."""
-
-    uuid: str
-    name: str
-    sent_at: datetime | None
-    eta: datetime | None
-    expires: datetime | None
-    retries: int
-    args: str | None
-    kwargs: str | None
-
-
-class QueueTaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """An unfinished task. Its ``stage`` is one of the fields of ``counts``.
-
-    ``uuid`` is empty for a message that cannot be read. A task with ``is_cancelled`` keeps its
-    place until a worker discards it.
-    """
-
-    uuid: str
-    name: str
-    stage: str
-    worker: str | None
-    sent_at: datetime | None
-    eta: datetime | None
-    runs_s: float | None
-    retries: int
-    args: str | None
-    kwargs: str | None
-    is_cancelled: bool
-
-
-class StageCountsReply(msgspec.Struct, frozen=True, kw_only=True):
-    """The number of all tasks at each stage; null if it is not known.
-
-    Workers have the ``running`` and ``reserved`` tasks, and keep the ``scheduled`` ones until their
-    ETA. ``queued`` tasks are in the queue. The others wait for a limit, or their task is paused.
-    """
-
-    running: int | None
-    reserved: int | None
-    queued: int | None
-    limited: int | None
-    paused: int | None
-    scheduled: int | None
-
-
-class QueueContentsReply(msgspec.Struct, frozen=True, kw_only=True):
-    """The first tasks of each stage, and the number of all.
-
-    With ``needs_peek``, the broker has tasks that only a peek lists. ``notes`` has the other
-    reasons why tasks are missing.
-    """
-
-    tasks: Sequence[QueueTaskReply]
-    counts: StageCountsReply
-    needs_peek: bool
-    notes: Sequence[str]
 
 
 class QueueReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -242,41 +171,6 @@ class QueuesResource(Resource):
         return replace(reply(QueueVitalsReply, vitals), limited=_unless_zero(limited))
 
     @operation(
-        "List the tasks that wait in a queue",
-        "GET /{app}/queues/{name}/tasks",
-        takes=WaitingParameters,
-    )
-    def list_waiting(self, req: ApiRequest, app: str, name: str) -> Sequence[WaitingTaskReply]:
-        """List the first waiting tasks in order, without changing them.
-
-        RabbitMQ cannot show a message without changing it, so the request is refused there.
-        """
-        app = QueueApps(self._service, req).of_declaration(app, name)
-        waiting = self._service.vitals.waiting_tasks
-        count = req.given["limit"]
-        caller = req.caller
-        tasks = waiting(app, name, count=count, caller=caller, timeout_s=STATS_TIMEOUT_S)
-        return [reply(WaitingTaskReply, each) for each in tasks]
-
-    @operation(
-        "List the unfinished tasks of a queue",
-        "GET /{app}/queues/{name}/contents",
-        takes=WaitingParameters,
-    )
-    def show_contents(self, req: ApiRequest, app: str, name: str) -> QueueContentsReply:
-        """List up to ``limit`` tasks of each stage. No message is changed."""
-        return self._contents(req, app, name, may_take=False)
-
-    @operation(
-        "Peek at the messages of a queue",
-        "POST /{app}/queues/{name}/peek",
-        takes=WaitingParameters,
-    )
-    def peek(self, req: ApiRequest, app: str, name: str) -> QueueContentsReply:
-        """List the same with the messages that RabbitMQ has. It marks them as redelivered."""
-        return self._contents(req, app, name, may_take=True)
-
-    @operation(
         "Remove all messages that wait in a queue",
         "PUT /{app}/queues/{name}/purge",
         takes=PurgeParameters,
@@ -299,20 +193,6 @@ class QueuesResource(Resource):
         if own is None or not own.is_paused:
             app = QueueApps(self._service, req).of_workers(app, name)
         return _switched(self._service.queue_pauses.resume(app, name, **req.call))
-
-    def _contents(
-        self, req: ApiRequest, app: str, name: str, *, may_take: bool
-    ) -> QueueContentsReply:
-        app = QueueApps(self._service, req).of_workers(app, name)
-        contents = self._service.queue_tasks.contents(
-            app, name, count=req.given["limit"], may_take=may_take, caller=req.caller
-        )
-        return QueueContentsReply(
-            tasks=[reply(QueueTaskReply, each) for each in contents.tasks],
-            counts=StageCountsReply(**contents.counts),
-            needs_peek=contents.needs_peek,
-            notes=contents.notes,
-        )
 
     def _listed(self, app: str | None) -> Sequence[ListedQueueReply]:
         queues = self._service.queues.all(app)

@@ -15,7 +15,7 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
-from cyme.models.records import App, AppName, Instance, Policy, Queue, QueueName, Record
+from cyme.models.records import App, AppName, Broker, Instance, Policy, Queue, QueueName, Record
 from cyme.peers.remote import remote
 from cyme.store.scaling import group_scalings_of, mark_of, mark_record
 from cyme.values import replace
@@ -65,6 +65,19 @@ class Queues(UseCases):
         if queue is None:
             raise NotFound.of("queue", name, Remedy("declare-queue", app, name))
         return queue
+
+    def broker_of(self, app: str, name: str, timeout_s: float) -> Broker:
+        """Return the broker of a queue of an app, once its application is loaded."""
+        self._applications.insist_on(self._find.app(app), timeout_s)
+        return self._find.broker_of_queue(app, name)
+
+    def with_options(self, broker: Broker, app: str, name: str, timeout_s: float) -> Broker:
+        """Return the broker that another branch named, with the application's options for it."""
+        try:
+            own = self.broker_of(app, name, timeout_s)
+        except NotFound:
+            return broker  # gossip has not delivered the app or queue yet
+        return own if own.url == broker.url else broker
 
     def put(
         self,

@@ -20,7 +20,7 @@ folder             subject
 ``workflows``      Chains, groups and chords.
 ``retrying``       Runs failed tasks again.
 ``mirroring``      The broker's copy of limits, pauses and cancelled ids.
-``waiting``        The tasks of one queue that have not ended.
+``waiting``        The unfinished tasks of one queue, and the search of waiting tasks.
 ``cancelling``     Cancels waiting and running tasks.
 ``watch``          ``cyme watch``: its apps, its pauses of queues, and commands to its workers.
 ``limits``         Limits of tasks over all workers.

@@ -38,10 +38,12 @@ def test_only_operators_see_arguments_and_no_secret_among_them(house, is_shown):
     house.admin.apps.put("shop", {"broker": REDIS, "show_arguments": is_shown})
     task = WaitingTask(uuid="u1", unmasked=Unmasked("(4711,)", "{'password': 'hunter2'}"))
     house.queue_monitor.waiting = lambda *_, **__: [task]
-    [for_viewer] = contents(house, VIEWER).tasks
-    assert (for_viewer.args, for_viewer.kwargs) == (None, None)
+    [listed] = contents(house, VIEWER).tasks
+    [first] = house.viewer.queue_tasks.queued("shop", "mails", count=1)
+    for each in (listed, first):
+        assert (each.args, each.kwargs) == (None, None)
     [listed] = contents(house).tasks
-    [first] = house.operator.vitals.waiting_tasks("shop", "mails", count=1)
+    [first] = house.operator.queue_tasks.queued("shop", "mails", count=1)
     for each in (listed, first):
         assert each.args == ("(4711,)" if is_shown else None)
         assert "hunter2" not in str(each.kwargs)

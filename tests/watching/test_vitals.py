@@ -3,7 +3,6 @@
 import gevent
 import pytest
 
-from cyme.base.text.arguments import Unmasked
 from cyme.brokers.keys import broker_key
 from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
 from cyme.hosting.cluster.codec.calls import decode, encode
@@ -13,7 +12,6 @@ from cyme.models.branches import BranchState
 from cyme.models.broker import BrokerStorage
 from cyme.models.figures.vitals import InstanceVitals, QueueVitals
 from cyme.models.records import Broker, BrokerOptions
-from cyme.models.tasks import WaitingTask
 from cyme.values import replace
 from tests.controller.house import BROKER
 from tests.controller.town import create
@@ -152,19 +150,6 @@ def test_what_somebody_should_look_at_is_reported_once_the_newest_first(town):
         town[branch].alerts = tuple(alerts)
     seen = town["b1"].service.vitals.cluster().alerts
     assert [each.id for each in seen] == ["b1 new", "b2 both", "b2 old"]
-
-
-@pytest.mark.parametrize("is_allowed", [True, False])
-def test_only_operators_see_waiting_arguments_and_only_if_the_app_allows_it(house, is_allowed):
-    house.declare("mails")
-    house.admin.apps.put("shop", {"show_arguments": is_allowed})
-    whole, bare = WaitingTask(uuid="u1", args="(4711,)", kwargs="{}"), WaitingTask(uuid="u1")
-    house.queue_monitor.waiting = lambda *_, **__: [
-        WaitingTask(uuid="u1", unmasked=Unmasked("(4711,)", "{}"))
-    ]
-    assert house.viewer.vitals.waiting_tasks("shop", "mails", count=1) == (bare,)
-    shown = house.operator.vitals.waiting_tasks("shop", "mails", count=1)
-    assert shown == (whole if is_allowed else bare,)
 
 
 def test_expired_vitals_are_gathered_again_once(town):

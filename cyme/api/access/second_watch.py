@@ -37,7 +37,6 @@ _OPEN: Final = (
     "DryRunsResource.",
     "LoginResource.",
     "OutcomesResource.",
-    "QueuesResource.peek",
     "WaitingTasksResource.",
 )
 

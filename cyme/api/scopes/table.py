@@ -58,7 +58,7 @@ _TABLE: Final = {
     "Queues": {
         "list_queues show_queue put_queue put_named delete_queue delete_named": _BY_PATH,
         "show_stats pause_queue resume_queue": _BY_PATH,
-        "list_waiting show_contents peek purge_queue": Rule(checks.own_queue),
+        "purge_queue": Rule(checks.own_queue),
         "list_all": _ROWS,
     },
     "QueuedUrls": {"queue_url": _BY_PATH},
@@ -101,7 +101,10 @@ _TABLE: Final = {
         "show_seen": Rule(checks.own_task, narrow=replies.task),
         "show_arguments": _TASK,
     },
-    "WaitingTasks": {"search peek": _FILTERED},
+    "WaitingTasks": {
+        "list_waiting show_contents peek": Rule(checks.own_queue),
+        "search search_by_peek": _FILTERED,
+    },
     "Outcomes": {"wait_masked reveal": Rule(checks.no_foreign_task)},
     "TaskActions": {
         "list_types send limit": _BY_PATH,

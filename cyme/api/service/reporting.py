@@ -76,7 +76,7 @@ class ReportingArea:
         )
         self.vitals = Vitals(
             context,
-            controller.applications,
+            controller.queues,
             controller.branches,
             statuses,
             telemetry,

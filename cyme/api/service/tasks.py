@@ -103,7 +103,7 @@ class TaskArea:
         telemetry.follow_workers(self.id_freeing.note)
         self.queue_tasks = QueueTasks(
             context,
-            applications,
+            controller.queues,
             self.limits,
             controller.statuses,
             workers,

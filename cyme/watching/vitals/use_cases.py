@@ -11,12 +11,12 @@ from gevent.lock import BoundedSemaphore
 from cyme.base.runtime.timers import timer_s
 from cyme.base.text.words import counted
 from cyme.brokers.keys import broker_key
-from cyme.controller.applications import Applications
 from cyme.controller.branches import Branches
 from cyme.controller.interfaces import Supervision
+from cyme.controller.queues import Queues
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
-from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded, NotFound
+from cyme.errors import BrokerUnavailable, Conflict, DeadlineExceeded
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import (
     Alert,
@@ -35,7 +35,6 @@ from cyme.models.figures.vitals import (
 from cyme.models.names import node_name
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState
-from cyme.models.tasks import WaitingTask
 from cyme.peers.remote import remote
 from cyme.values import replace
 from cyme.watching.collecting.monitor import TaskMonitor
@@ -60,7 +59,7 @@ class Vitals(UseCases):
     def __init__(
         self,
         context: Context,
-        applications: Applications,
+        queues: Queues,
         branches: Branches,
         statuses: InstanceStatuses,
         telemetry: TaskMonitor,
@@ -69,7 +68,7 @@ class Vitals(UseCases):
         alerts: Callable[[], tuple[Alert, ...]],
     ) -> None:
         super().__init__(context)
-        self._applications = applications
+        self._queues = queues
         self._branches = branches
         self._statuses = statuses
         self._telemetry = telemetry
@@ -174,7 +173,7 @@ class Vitals(UseCases):
     def queue_vitals_here(
         self, broker: Broker, app: str, queue: str, *, timeout_s: float
     ) -> QueueVitals:
-        broker = self._reached(broker, app, queue, timeout_s)
+        broker = self._queues.with_options(broker, app, queue, timeout_s)
         return self._queue_monitor.ask(broker, app, queue, timeout_s=timeout_s)
 
     def purge_queue(
@@ -215,33 +214,11 @@ class Vitals(UseCases):
         timeout_s: float,
     ) -> int:
         require(caller, Role.OPERATOR, "purge queues")
-        broker = self._reached(broker, app, queue, timeout_s)
+        broker = self._queues.with_options(broker, app, queue, timeout_s)
         count = self._queue_monitor.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
         action = f"{counted(count, 'message')} of queue {queue!r} removed"
         self._writes.record("queue.purged", caller, action, app=app, queue=queue, count=count)
         return count
-
-    def waiting_tasks(
-        self, app: str, queue: str, *, count: int, caller: Caller, timeout_s: float
-    ) -> tuple[WaitingTask, ...]:
-        """Return the first waiting tasks of a queue, without changing them.
-
-        All roles but the viewer see their arguments if the app has ``show_arguments``.
-        """
-        tasks = self._at_leader(
-            self.waiting_tasks_here, app, queue, count=count, timeout_s=timeout_s
-        )
-        if caller.role < Role.SUPPORT:
-            return tuple(replace(each, args=None, kwargs=None) for each in tasks)
-        return tasks
-
-    @remote(writes=False)
-    def waiting_tasks_here(
-        self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
-    ) -> tuple[WaitingTask, ...]:
-        broker = self._reached(broker, app, queue, timeout_s)
-        tasks = self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s)
-        return tuple(self._telemetry.values.shown_waiting(app, each) for each in tasks)
 
     def storage(self, app: str, *, timeout_s: float) -> BrokerStorage:
         """Return what Cyme keeps at an app's broker. Without an answer, the note has the reason."""
@@ -250,20 +227,6 @@ class Vitals(UseCases):
             return self._queue_monitor.storage(broker, timeout_s=timeout_s)
         except (BrokerUnavailable, DeadlineExceeded) as exc:
             return BrokerStorage(note=exc.detail)
-
-    def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
-        """Return the broker that another branch named, with the application's options for it."""
-        try:
-            own = self._known_broker(app, queue, timeout_s)
-        except NotFound:
-            return broker  # gossip has not delivered the app or queue yet
-        return own if own.url == broker.url else broker
-
-    def _known_broker(self, app: str, queue: str, timeout_s: float) -> Broker:
-        """Return the broker of a queue of an app, once its application is loaded."""
-        record = self._find.app(app)
-        self._applications.insist_on(record, timeout_s)
-        return self._find.broker_of_queue(app, queue)
 
     def _at_leader(
         self,
@@ -275,7 +238,7 @@ class Vitals(UseCases):
         **arguments: object,
     ) -> T:
         """Perform a call on the event leader of a queue's broker, which watches its queues."""
-        broker = self._known_broker(app, queue, timeout_s)
+        broker = self._queues.broker_of(app, queue, timeout_s)
         return self._leaders.ask(
             broker, perform, broker=broker, app=app, queue=queue, timeout_s=timeout_s, **arguments
         )

@@ -1,1 +1,1 @@
-"""Shows the tasks of one queue that have not ended, wherever each of them is."""
+"""Lists the tasks that have not ended: those of one queue, and those that match a search."""

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
-from typing import Final
+from typing import Final, TypeVar
 
 from cyme.base.greenlets.cooperation import cooperatively
 from cyme.base.text.words import counted, first_few
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.surveys import LimitReader, Peek, QueueBrowser, WaitingLine
-from cyme.controller.applications import Applications
+from cyme.controller.queues import Queues
 from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import CymeError, Unavailable
@@ -22,7 +22,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.limits import TaskLimit
 from cyme.models.records import Broker
 from cyme.models.running_workers import RunningWorker
-from cyme.models.tasks import TaskState
+from cyme.models.tasks import TaskState, WaitingTask
 from cyme.peers.remote import remote
 from cyme.values import replace
 from cyme.watching.attempts.snapshot import TaskSnapshot
@@ -46,6 +46,8 @@ from cyme.watching.workers.use_cases import Workers
 #: The time for the whole list, and for one of its steps, in seconds.
 CONTENTS_TIMEOUT_S: Final = 20.0
 STEP_S: Final = 4.0
+#: The time for a list of only the queue itself, in seconds.
+QUEUED_TIMEOUT_S: Final = 5.0
 #: Workers have this many seconds to answer.
 ANSWER_S: Final = 1.0
 
@@ -59,12 +61,14 @@ _NO_AGE: Final = (
     "Set task_send_sent_event in the senders to see it."
 )
 
+Task = TypeVar("Task", QueueTask, WaitingTask)
+
 
 class QueueTasks(UseCases):
     def __init__(
         self,
         context: Context,
-        applications: Applications,
+        queues: Queues,
         limits: AppLimits,
         statuses: InstanceStatuses,
         workers: Workers,
@@ -76,7 +80,7 @@ class QueueTasks(UseCases):
         limit_reader: LimitReader,
     ) -> None:
         super().__init__(context)
-        self._applications = applications
+        self._queues = queues
         self._limits = limits
         self._statuses = statuses
         self._workers = workers
@@ -100,7 +104,7 @@ class QueueTasks(UseCases):
         if may_take:
             require(caller, Role.OPERATOR, "peek at messages, which changes them")
         contents = self._leaders.ask(
-            self._broker_of(app, queue),
+            self._queues.broker_of(app, queue, STEP_S),
             self.queue_contents_here,
             app=app,
             queue=queue,
@@ -108,16 +112,37 @@ class QueueTasks(UseCases):
             may_take=may_take,
             timeout_s=CONTENTS_TIMEOUT_S,
         )
-        if caller.role >= Role.SUPPORT:
-            return contents
-        tasks = tuple(replace(each, args=None, kwargs=None) for each in contents.tasks)
-        return replace(contents, tasks=tasks)
+        return replace(contents, tasks=_shown_to(caller, contents.tasks))
+
+    def queued(
+        self, app: str, queue: str, *, count: int, caller: Caller
+    ) -> tuple[WaitingTask, ...]:
+        """Return only the tasks in the queue itself, and raise where ``contents`` has a note."""
+        broker = self._queues.broker_of(app, queue, QUEUED_TIMEOUT_S)
+        tasks = self._leaders.ask(
+            broker,
+            self.waiting_tasks_here,
+            broker=broker,
+            app=app,
+            queue=queue,
+            count=count,
+            timeout_s=QUEUED_TIMEOUT_S,
+        )
+        return _shown_to(caller, tasks)
+
+    @remote(writes=False)
+    def waiting_tasks_here(
+        self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
+    ) -> tuple[WaitingTask, ...]:
+        broker = self._queues.with_options(broker, app, queue, timeout_s)
+        tasks = self._queue_monitor.waiting(broker, queue, count=count, timeout_s=timeout_s)
+        return self._masked(app, tasks)
 
     @remote(writes=False)
     def queue_contents_here(
         self, app: str, queue: str, count: int, may_take: bool
     ) -> QueueContents:
-        broker = self._broker_of(app, queue)
+        broker = self._queues.broker_of(app, queue, STEP_S)
         notes: list[str] = []
         at_broker = self._at_broker(broker, app, queue, count, may_take, notes)
         contents = contents_of([*at_broker, *self._at_workers(broker, app, queue, notes)], count)
@@ -137,11 +162,6 @@ class QueueTasks(UseCases):
         if not self._telemetry.values.shows_arguments(app):
             task = replace(task, args=None, kwargs=None)
         return replace(task, is_cancelled=task.uuid in self._cancelled)
-
-    def _broker_of(self, app: str, queue: str) -> Broker:
-        record = self._find.app(app)
-        self._applications.insist_on(record, STEP_S)
-        return self._find.broker_of_queue(app, queue)
 
     # --- at the broker ---------------------------------------------------------------------------
 
@@ -166,13 +186,13 @@ class QueueTasks(UseCases):
         names = _worth_reading(places, count)
         peek = self._read(broker, app, limits, names, count, may_take)
         notes += peek.unreadable.values()
-        shown = {
-            name: [self._telemetry.values.shown_waiting(app, each) for each in tasks]
-            for name, tasks in peek.tasks.items()
-        }
+        shown = {name: self._masked(app, tasks) for name, tasks in peek.tasks.items()}
         return [
             part_at_broker(stage, length, shown.get(name), count) for stage, name, length in places
         ]
+
+    def _masked(self, app: str, tasks: Sequence[WaitingTask]) -> tuple[WaitingTask, ...]:
+        return tuple(self._telemetry.values.shown_waiting(app, each) for each in tasks)
 
     def _lines(
         self, broker: Broker, app: str, queue: str
@@ -268,6 +288,12 @@ class QueueTasks(UseCases):
         if task.sent_at or seen is None or seen.state != TaskState.PENDING:
             return task
         return replace(task, sent_at=seen.sent_at or seen.received_at)
+
+
+def _shown_to(caller: Caller, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
+    if caller.role >= Role.SUPPORT:
+        return tasks
+    return tuple(replace(each, args=None, kwargs=None) for each in tasks)
 
 
 def _may_have(worker: RunningWorker, app: str, queue: str) -> bool:
