@@ -12,9 +12,7 @@ import falcon
 import msgspec
 
 from cyme.api.access.policy import AccessPolicy
-from cyme.api.access.second_watch import SecondWatchGuard
 from cyme.api.access.throttle import PasswordThrottle
-from cyme.api.access.watch_users import WatchUserGuard
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
@@ -77,7 +75,7 @@ from cyme.api.review import ReviewResource
 from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
-from cyme.api.scopes.guard import AppScopeGuard
+from cyme.api.scopes.guard import AppScopeGuard, SecondWatchGuard, WatchUserGuard
 from cyme.api.service.service import Service
 from cyme.api.sessions import Authenticate, Sessions, claims_session
 from cyme.api.streaming.broadcaster import Broadcaster

@@ -9,7 +9,7 @@ Laws:
 * the second watch has copies of the first one's tokens, alert targets and mutes. When the tokens
   change, it starts again with new copies, so that a revocation reaches it;
 * a token that the second watch revokes or makes stays so when it has started again;
-* its API refuses the changes that would end with its directory (``api.access.second_watch``).
+* its API refuses the changes that would end with its directory (``api.scopes.table``).
 """
 
 from __future__ import annotations

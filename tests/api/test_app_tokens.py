@@ -5,7 +5,7 @@ import re
 import pytest
 
 from cyme.api.app import create_app
-from cyme.api.scopes.table import RULES
+from cyme.api.scopes.table import OPEN
 from cyme.api.streaming import rows
 from cyme.errors import Unavailable
 from cyme.models.access import Caller, Role
@@ -254,7 +254,7 @@ def test_the_token_deletes_and_creates_an_app_without_a_user(client):
 
 def test_an_operation_without_a_rule_is_closed(client, monkeypatch):
     ok(client.get("/shop/", headers=CI))
-    monkeypatch.delitem(RULES, "AppsResource.show_app")
+    monkeypatch.delitem(OPEN, "AppsResource.show_app")
     assert "cannot show an app" in client.get("/shop/", headers=CI).json["detail"]
 
 

@@ -2,9 +2,6 @@
 
 import pytest
 
-from cyme.api import app as api
-from cyme.api.access.second_watch import _OPEN
-from cyme.api.flower.tasks import FlowerTasksResource
 from cyme.branch import second_watch
 from cyme.branch.directory import MUTES_FILE, BranchDirectory
 from cyme.branch.second_watch import SecondWatch, may_wait
@@ -63,12 +60,6 @@ def test_each_waiting_watch_has_its_own_directory(first, settings, monkeypatch):
         SecondWatch(first.path).open(Loaded(settings))
     for each in watches:
         each.close()
-
-
-def test_each_operation_that_is_open_at_a_second_watch_exists():
-    resources = (*api._RESOURCES, api.LoginResource, FlowerTasksResource)
-    names = [f"{each.__name__}.{method}" for each in resources for method in vars(each)]
-    assert [each for each in _OPEN if not any(name.startswith(each) for name in names)] == []
 
 
 @pytest.mark.processes

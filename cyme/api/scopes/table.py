@@ -1,9 +1,14 @@
-"""The operations that the token of an app may use. An ``{app}`` in a path must be that app."""
+"""The operations that are open to the token of an app, to a watch's users and at a second watch.
+
+A ``Rule`` opens an operation to the token of an app. An ``{app}`` in a path must be that app.
+A watch refuses no read, so only a change needs the flags of ``OnWatch``.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from enum import Flag, auto
+from typing import Any, Final, NamedTuple
 
 from cyme.api.scopes import checks, replies
 from cyme.api.scopes.checks import Scoped
@@ -21,6 +26,27 @@ class Rule:
         self.narrow = narrow
 
 
+class OnWatch(Flag):
+    """Where a watch accepts a change."""
+
+    CLOSED = 0
+    #: From a user without a token. The change must neither choose code nor start a process.
+    USER = auto()
+    #: At a second watch, whose directory ends with its takeover. So the change must store nothing,
+    #: act only on tasks and workers, have a copy at the broker, or be passed on like a token.
+    SECOND = auto()
+
+
+class Open(NamedTuple):
+    """A row of the table. Without a ``rule``, the operation refuses the token of an app."""
+
+    rule: Rule | None
+    on_watch: OnWatch = OnWatch.CLOSED
+
+
+_USER: Final = OnWatch.USER
+_SECOND: Final = OnWatch.SECOND
+
 _BY_PATH: Final = Rule()
 #: These name no app. An archive is known only by the hash of its content, and cannot be read.
 _OF_NO_APP: Final = Rule()
@@ -31,8 +57,8 @@ _INSTANCE: Final = Rule(checks.own_instance)
 _TASK: Final = Rule(checks.own_task)
 _FILTERED: Final = Rule(checks.some_apps)
 
-#: The rules by resource and methods.
-_TABLE: Final = {
+#: The rows by resource and methods.
+_TABLE: Final[Mapping[str, Mapping[str, Rule | Open]]] = {
     "Apps": {
         "list_apps": Rule(narrow=replies.apps),
         "show_app show_application show_storage count_copies": _BY_PATH,
@@ -56,9 +82,10 @@ _TABLE: Final = {
         "list_all_consumers": Rule(narrow=replies.by_instance),
     },
     "Queues": {
-        "list_queues show_queue put_queue put_named delete_queue delete_named": _BY_PATH,
-        "show_stats pause_queue resume_queue": _BY_PATH,
-        "purge_queue": Rule(checks.own_queue),
+        "list_queues show_queue show_stats": _BY_PATH,
+        "put_queue put_named delete_queue delete_named": Open(_BY_PATH, _USER),
+        "pause_queue resume_queue": Open(_BY_PATH, _USER | _SECOND),
+        "purge_queue": Open(Rule(checks.own_queue), _USER | _SECOND),
         "list_all": _ROWS,
     },
     "QueuedUrls": {"queue_url": _BY_PATH},
@@ -80,12 +107,14 @@ _TABLE: Final = {
         "show_group_scaling put_group_scaling delete_group_scaling show_wanted": _BY_PATH,
     },
     "Schedules": {
-        "list_schedules show_schedule put_schedule delete_schedule": _BY_PATH,
-        "take_over run_now pause resume": _BY_PATH,
+        "list_schedules show_schedule": _BY_PATH,
+        "put_schedule delete_schedule take_over": Open(_BY_PATH, _USER),
+        "run_now pause resume": Open(_BY_PATH, _USER | _SECOND),
         "list_all list_periodic": _ROWS,
     },
     "Limits": {
-        "list_limits show_limit put_limit delete_limit pause_task resume_task": _BY_PATH,
+        "list_limits show_limit": _BY_PATH,
+        "put_limit delete_limit pause_task resume_task": Open(_BY_PATH, _USER | _SECOND),
         "list_all_limits": _ROWS,
     },
     "TaskCharts": {"show_series list_names": _FILTERED, "show_period": _BY_CALLER},
@@ -102,22 +131,29 @@ _TABLE: Final = {
         "show_arguments": _TASK,
     },
     "WaitingTasks": {
-        "list_waiting show_contents peek": Rule(checks.own_queue),
-        "search search_by_peek": _FILTERED,
+        "list_waiting show_contents": Rule(checks.own_queue),
+        "peek": Open(Rule(checks.own_queue), _USER | _SECOND),
+        "search": _FILTERED,
+        "search_by_peek": Open(_FILTERED, _USER | _SECOND),
     },
-    "Outcomes": {"wait_masked reveal": Rule(checks.no_foreign_task)},
+    "Outcomes": {
+        "wait_masked": Rule(checks.no_foreign_task),
+        "reveal": Open(Rule(checks.no_foreign_task), _USER | _SECOND),
+    },
     "TaskActions": {
-        "list_types send limit": _BY_PATH,
-        "retry": Rule(checks.own_task_or_group),
-        "correct": _TASK,
-        "retry_all cancel_all": _FILTERED,
-        "list_retries stop_retries": _BY_CALLER,
-        "cancel": Rule(checks.no_foreign_task),
+        "list_types": _BY_PATH,
+        "send limit": Open(_BY_PATH, _USER | _SECOND),
+        "retry": Open(Rule(checks.own_task_or_group), _USER | _SECOND),
+        "correct": Open(_TASK, _USER | _SECOND),
+        "retry_all cancel_all": Open(_FILTERED, _USER | _SECOND),
+        "list_retries": _BY_CALLER,
+        "stop_retries": Open(_BY_CALLER, _USER | _SECOND),
+        "cancel": Open(Rule(checks.no_foreign_task), _USER | _SECOND),
     },
     "Workflows": {
         "list_workflows": Rule(checks.some_apps, narrow=replies.workflows),
         "show": Rule(checks.own_task_or_group, narrow=replies.workflow),
-        "continue_": Rule(checks.own_workflow),
+        "continue_": Open(Rule(checks.own_workflow), _USER | _SECOND),
     },
     "Branches": {"list_branches show_branch show_cluster": _OF_NO_APP},
     "Joining": {"list_urls": _OF_NO_APP},
@@ -125,8 +161,8 @@ _TABLE: Final = {
     "Metrics": {"show_metrics": _BY_CALLER, "show_dashboard": _OF_NO_APP},
     "Mutes": {
         "list_mutes": _ROWS,
-        "put_mute": Rule(checks.one_app, checks.new_mute),
-        "delete_mute": Rule(checks.own_mute),
+        "put_mute": Open(Rule(checks.one_app, checks.new_mute), _USER),
+        "delete_mute": Open(Rule(checks.own_mute), _USER),
     },
     "Vitals": {"show_vitals": Rule(narrow=replies.vitals)},
     "Diagnosis": {
@@ -138,21 +174,36 @@ _TABLE: Final = {
     "RunningWorkers": {
         "list_workers": Rule(checks.one_app, narrow=replies.workers),
         "list_unmanaged": Rule(narrow=replies.workers),
-        "show_watched control_watched": Rule(checks.own_worker),
+        "show_watched": Rule(checks.own_worker),
+        "control_watched": Open(Rule(checks.own_worker), _USER | _SECOND),
         "list_groups": Rule(checks.one_app),
-        "delete_group": _BY_PATH,
+        "delete_group": Open(_BY_PATH, _USER),
     },
     "Adoptions": {"list_adoptions": _ROWS},
-    "DryRuns": {"try_changes": Rule(checks.own_records)},
-    "Comparisons": {"compare": Rule(checks.own_records)},
+    "DryRuns": {"try_changes": Open(Rule(checks.own_records), _USER | _SECOND)},
+    "Comparisons": {"compare": Open(Rule(checks.own_records), _USER | _SECOND)},
     "Events": {"show_events": _FILTERED},  # the stream chooses its rows itself
     "Description": {"show": _OF_NO_APP},
+    "Login": {"log_in log_out": Open(None, _SECOND)},
+    "Tokens": {
+        "put_token revoke_token": Open(None, _SECOND),
+        "put_cluster_token revoke_cluster_token revoke_with_made": Open(None, _SECOND),
+    },
+    "AlertTargets": {
+        "put_alert_target delete_alert_target": Open(None, _USER),
+        "test_alert_target": Open(None, _USER | _SECOND),
+    },
+    "FlowerSending": {"apply apply_async send_task abort revoke": Open(None, _USER | _SECOND)},
+    "FlowerWorkers": {
+        "shut_down restart_pool grow_pool shrink_pool autoscale": Open(None, _USER | _SECOND),
+        "add_consumer cancel_consumer limit_time limit_rate": Open(None, _USER | _SECOND),
+    },
 }
 
-#: The rules by the qualified name of the responder.
-RULES: Final = {
-    f"{resource}Resource.{method}": rule
-    for resource, rules in _TABLE.items()
-    for methods, rule in rules.items()
+#: The rows by the qualified name of the responder.
+OPEN: Final = {
+    f"{resource}Resource.{method}": row if isinstance(row, Open) else Open(row)
+    for resource, rows in _TABLE.items()
+    for methods, row in rows.items()
     for method in methods.split()
 }
