@@ -9,16 +9,14 @@ A load adds to what the watch has recorded meanwhile, and never replaces a later
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from cyme.watching.attempts.fields import Kind
-from cyme.watching.attempts.snapshot import FIELDS, TaskSnapshot
+from cyme.watching.attempts.snapshot import TaskSnapshot
 from cyme.watching.history import performance, rows
-from cyme.watching.history.columns import DUE, UNDER_WAY, id_text, selected
+from cyme.watching.history.columns import MOMENT_AT, id_text, task_as_json
 from cyme.watching.history.schema import LISTED_IDS, listed_ids
 from cyme.watching.listing.merging import completed
-from cyme.watching.listing.positions import ID_BITS
 
 Rows = Sequence[Sequence[Any]]
 
@@ -46,39 +44,6 @@ class Table(NamedTuple):
 
 
 # --- tasks --------------------------------------------------------------------------------------
-
-_OF_POSITION: Final = f"({{}} >> {ID_BITS}) / 1e3"
-_AT: Final = _OF_POSITION.format("tasks.position")
-
-_UUID_PARTS: Final = ((1, 4), (5, 2), (7, 2), (9, 2), (11, 6))
-_UUID: Final = " || '-' || ".join(f"hex(substr({{0}}, {at}, {size}))" for at, size in _UUID_PARTS)
-
-#: The reverse of ``cyme.watching.history.columns``, for each kind of field.
-_VALUES: Final[Mapping[Kind, str]] = {
-    Kind.TEXT: "{}",
-    Kind.COUNT: "{}",
-    Kind.SHARED_TEXT: "{}",
-    Kind.LABEL: "nullif({}, '')",
-    Kind.FLAG: "json(CASE WHEN {} THEN 'true' END)",
-    Kind.ID: f"CASE typeof({{0}}) WHEN 'blob' THEN lower({_UUID}) ELSE {{0}} END",
-    Kind.MOMENT: f"{_AT} - {{}} / 1e3",
-    Kind.SECONDS: "{} / 1e6",
-    Kind.BYTES: "{} * 1024",
-    Kind.ROWS: "json({})",
-}
-
-
-def _task_as_json() -> str:
-    values = {
-        name: _VALUES[each.kind].format(selected(name))
-        for name, each in FIELDS.items()
-        if each.column
-    }
-    values["at"] = _AT
-    values["due_at"] = _VALUES[Kind.MOMENT].format(DUE)
-    values["ended_at"] = f"CASE WHEN state NOT IN {tuple(sorted(UNDER_WAY))} THEN {_AT} END"
-    pairs = ", ".join(f"'{name}', {value}" for name, value in values.items())
-    return f"json_object({pairs})"
 
 
 def _load_tasks(db: sqlite3.Connection, stored: Sequence[TaskSnapshot]) -> None:
@@ -110,7 +75,7 @@ def merged(
 
 
 TASKS: Final = Table(
-    "tasks", ("position", "uuid"), "position", _OF_POSITION, _task_as_json(), _load_tasks
+    "tasks", ("position", "uuid"), "position", MOMENT_AT, task_as_json(), _load_tasks
 )
 
 # --- the other tables ---------------------------------------------------------------------------
@@ -148,7 +113,7 @@ _SUMMARY_KEY: Final = ("name", "app", '"release"', "at")
 _DETAILS: Final = " AND ".join(f"details.{each} = totals.{each}" for each in _SUMMARY_KEY)
 
 ATTEMPTS: Final = Table(
-    "attempts", ("uuid", "is_note", "at"), "position", _OF_POSITION,
+    "attempts", ("uuid", "is_note", "at"), "position", MOMENT_AT,
     f"{_OF_ATTEMPT}, {_TEXTS}", _load_attempts,
 )  # fmt: skip
 MINUTES: Final = Table(

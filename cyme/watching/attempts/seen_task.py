@@ -49,7 +49,7 @@ from cyme.watching.attempts.record import (
     take_step,
     with_try,
 )
-from cyme.watching.attempts.snapshot import FIELDS, FOR_LOOKUPS, TaskSnapshot, fields_of
+from cyme.watching.attempts.snapshot import BLANK, FIELDS, FOR_LOOKUPS, TaskSnapshot, fields_of
 from cyme.watching.attempts.states import OVER, STATES, WhyUnknown
 
 #: A task keeps the events of this many attempts, and this many that belong to none of them.
@@ -59,7 +59,7 @@ EVENTS_MAX: Final = 64
 NOTICES_MAX: Final = 16
 
 #: The fields of a ``TaskSnapshot`` that describe one try, without a try.
-_NO_TRY: Final[dict[str, Any]] = dict.fromkeys(fields_of(Scope.BEGINNING, Scope.OUTCOME))
+_NO_TRY: Final = {name: getattr(BLANK, name) for name in fields_of(Scope.BEGINNING, Scope.OUTCOME)}
 
 #: The fields that a ``TaskSnapshot`` has from the record's field of the same name.
 _RECORDED: Final = [name for name in FIELDS if name in TaskRecord.__struct_fields__]
@@ -342,7 +342,7 @@ class SeenTask(TaskRecord, Struct, eq=False, gc=False):
         if self.due_at == self.sent_at:
             values.pop("due_at", None)
         if self.waits_again:
-            values.update(_NO_TRY, sent_at=self.resent_at, is_expected=False)
+            values.update(_NO_TRY, sent_at=self.resent_at)
         return TaskSnapshot(**values)
 
     def with_details(self, seen: TaskSnapshot) -> TaskSnapshot:

@@ -139,6 +139,9 @@ class TaskSnapshot(Struct, frozen=True, omit_defaults=True, gc=False):
 
 FIELDS = declarations_of(TaskSnapshot)
 
+#: It has the value of each field that is not known.
+BLANK = TaskSnapshot(uuid="")
+
 
 def fields_of(*scopes: Scope) -> tuple[str, ...]:
     return tuple(name for name, each in FIELDS.items() if each.scope in scopes)

@@ -14,8 +14,8 @@ from msgspec.structs import asdict, astuple
 from cyme.models.task_events import Try, location_in
 from cyme.models.tasks import TaskState
 from cyme.watching.attempts.fields import Field, Kind
-from cyme.watching.attempts.snapshot import FIELDS, VALUES, TaskSnapshot
-from cyme.watching.listing.positions import moment_at
+from cyme.watching.attempts.snapshot import BLANK, FIELDS, VALUES, TaskSnapshot
+from cyme.watching.listing.positions import ID_BITS, moment_at
 from cyme.watching.performance.runs import RUN_S_MAX
 
 _HASH_BYTES: Final = 8
@@ -56,27 +56,49 @@ def tries_in(text: str | None) -> tuple[Try, ...]:
     return tuple(map(tuple, json.loads(text))) if text else ()
 
 
+#: ``id_text`` and ``moment_at`` in SQL.
+_UUID_PARTS: Final = ((1, 4), (5, 2), (7, 2), (9, 2), (11, 6))
+_HEX: Final = " || '-' || ".join(f"hex(substr({{0}}, {at}, {size}))" for at, size in _UUID_PARTS)
+_ID_TEXT: Final = f"CASE typeof({{0}}) WHEN 'blob' THEN lower({_HEX}) ELSE {{0}} END"
+MOMENT_AT: Final = f"({{}} >> {ID_BITS}) / 1e3"
+
+_AT: Final = MOMENT_AT.format("tasks.position")
+
+
 class _Storage(NamedTuple):
-    """How a kind of value is stored. None stays None, and so does a value without a function."""
+    """How a kind of value is stored. None stays None, and so does a value without a function.
+
+    Attributes:
+        as_json: The same as ``read`` in SQL, for ``task_as_json``.
+    """
 
     type: str
     write: Callable[[Any], object] | None = None
     read: Callable[[Any], object] | None = None
+    as_json: str = "{}"
     select: str = "tasks.{}"
 
 
 _STORAGES: Final[Mapping[Kind, _Storage]] = {
     Kind.TEXT: _Storage("TEXT"),
     Kind.COUNT: _Storage("INTEGER", lambda count: count or None),
-    Kind.FLAG: _Storage("INTEGER", lambda flag: flag or None, bool),
-    Kind.ID: _Storage("BLOB", lambda uuid: packed_id(uuid) if uuid else None, id_text),
-    Kind.MOMENT: _Storage("INTEGER"),  # milliseconds before the moment of the row's position
-    Kind.SECONDS: _Storage(
-        "INTEGER", lambda seconds: round(min(seconds, RUN_S_MAX) * 1e6), lambda us: us / 1e6
+    Kind.FLAG: _Storage(
+        "INTEGER", lambda flag: flag or None, bool, "json(CASE WHEN {} THEN 'true' END)"
     ),
-    Kind.BYTES: _Storage("INTEGER", lambda size: size // 1024, lambda kib: kib * 1024),
-    Kind.ROWS: _Storage("TEXT", lambda rows: json.dumps(rows) if rows else None, tries_in),
-    Kind.LABEL: _Storage("TEXT", select='labels."{}"'),
+    Kind.ID: _Storage("BLOB", lambda uuid: packed_id(uuid) if uuid else None, id_text, _ID_TEXT),
+    # Milliseconds before the moment of the row's position.
+    Kind.MOMENT: _Storage("INTEGER", as_json=f"{_AT} - {{}} / 1e3"),
+    Kind.SECONDS: _Storage(
+        "INTEGER",
+        lambda seconds: round(min(seconds, RUN_S_MAX) * 1e6),
+        lambda us: us / 1e6,
+        "{} / 1e6",
+    ),
+    Kind.BYTES: _Storage("INTEGER", lambda size: size // 1024, lambda kib: kib * 1024, "{} * 1024"),
+    Kind.ROWS: _Storage(
+        "TEXT", lambda rows: json.dumps(rows) if rows else None, tries_in, "json({})"
+    ),
+    Kind.LABEL: _Storage("TEXT", as_json="nullif({}, '')", select='labels."{}"'),
     Kind.SHARED_TEXT: _Storage(
         "INTEGER", text_id, select="(SELECT text FROM texts WHERE id = tasks.{})"
     ),
@@ -149,10 +171,8 @@ BRIEF_COLUMNS: Final = ", ".join(["tasks.position", DUE, *_BRIEF])
 #: The fields of a row after its position.
 _READ: Final = ("due_at", *_LISTED, *_DETAILED)
 
-#: It has the value that a field gets from a null or an empty text.
-_BLANK: Final = TaskSnapshot(uuid="")
 #: The column of each field, if no task has a value there.
-_BLANKS: Final = {name: repeat(value) for name, value in asdict(_BLANK).items()}
+_BLANKS: Final = {name: repeat(value) for name, value in asdict(BLANK).items()}
 
 
 def snapshot(row: Sequence[Any]) -> TaskSnapshot:
@@ -191,8 +211,20 @@ def _read(name: str, values: Sequence[Any], times: Sequence[float]) -> Sequence[
     if kind is Kind.MOMENT:
         pairs = zip(times, values, strict=True)
         return [None if ms is None else at - ms / 1000 for at, ms in pairs]
-    blank = getattr(_BLANK, name)
+    blank = getattr(BLANK, name)
     read = _STORAGES[kind].read
     if read is None:
         return [each or blank for each in values]
     return [blank if each is None or each == "" else read(each) for each in values]
+
+
+def task_as_json() -> str:
+    """Return the SQL expression of a row as the JSON of a ``TaskSnapshot``."""
+    values = {
+        name: _STORAGES[each.kind].as_json.format(selected(name)) for name, each in _STORED.items()
+    }
+    values["at"] = _AT
+    values["due_at"] = _STORAGES[Kind.MOMENT].as_json.format(DUE)
+    values["ended_at"] = f"CASE WHEN state NOT IN {tuple(sorted(UNDER_WAY))} THEN {_AT} END"
+    pairs = ", ".join(f"'{name}', {value}" for name, value in values.items())
+    return f"json_object({pairs})"
