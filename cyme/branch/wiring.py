@@ -8,7 +8,7 @@ module                  what it builds
 ``broker_access``       the adapters of brokers
 ``service_parts``       the parts that the use cases work with
 ``loops``              the work that a branch does without a request
-``late_binding``             the places where two parts need each other, with the reasons
+``late_binding``        the places where two parts need each other, with the reasons
 ``lone_watch``          the decision whether the hosting half is needed
 ``hosting_start``       the start of that half in a watch that runs
 ``hosting.half``        the cluster, the supervisor and their use cases

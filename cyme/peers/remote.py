@@ -66,8 +66,8 @@ def remote(
 ) -> Callable[[Method], Method]:
     """Declare a method as callable by other branches.
 
-    Add its object to the ``remote_targets`` of its area in ``service``, or to
-    ``branch.wiring._answer_other_branches``.
+    Add its object to the ``remote_targets`` of its area in ``api.service``, or to
+    ``_answer_other_branches`` in ``branch.hosting.half``.
     """
 
     def declare(method: Method) -> Method:
