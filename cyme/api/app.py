@@ -12,9 +12,7 @@ import falcon
 import msgspec
 
 from cyme.api.access.policy import AccessPolicy
-from cyme.api.access.second_watch import SecondWatchGuard
 from cyme.api.access.throttle import PasswordThrottle
-from cyme.api.access.watch_users import WatchUserGuard
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
@@ -31,7 +29,6 @@ from cyme.api.history.audit import AuditResource
 from cyme.api.history.auditor import Auditor
 from cyme.api.history.missing_periods import MissingPeriodsResource
 from cyme.api.history.outcomes import OutcomesResource
-from cyme.api.history.waiting_tasks import WaitingTasksResource
 from cyme.api.hosting.address import AddressResource
 from cyme.api.hosting.adoptions import AdoptionsResource
 from cyme.api.hosting.backups import BackupsResource
@@ -78,7 +75,7 @@ from cyme.api.review import ReviewResource
 from cyme.api.running_workers import RunningWorkersResource
 from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
-from cyme.api.scopes.guard import AppScopeGuard
+from cyme.api.scopes.guard import AppScopeGuard, SecondWatchGuard, WatchUserGuard
 from cyme.api.service.service import Service
 from cyme.api.sessions import Authenticate, Sessions, claims_session
 from cyme.api.streaming.broadcaster import Broadcaster
@@ -87,8 +84,8 @@ from cyme.api.task_charts import TaskChartsResource
 from cyme.api.task_failures import TaskFailuresResource
 from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
-from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
+from cyme.api.waiting_tasks import WaitingTasksResource
 from cyme.api.watched import WatchedAppGuard
 from cyme.api.workflows import WorkflowsResource
 from cyme.errors import CymeError, NotSupported
@@ -148,7 +145,6 @@ _RESOURCES = (
     DiagnosisResource,
     ReviewResource,
     RunningWorkersResource,
-    UnmanagedWorkersResource,
     AdoptionsResource,
     DryRunsResource,
     ComparisonsResource,
