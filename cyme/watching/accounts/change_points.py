@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate, dropwhile
+from itertools import accumulate, dropwhile, pairwise
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -189,6 +189,31 @@ def _change_point(
         return None
     since = bins[at].first_at
     return ChangePoint(kind=kind, since=since, count=failed, baseline=total(failures[:at]))
+
+
+def keeps_coming(record: Account, key: str, pause_s: float) -> ChangePoint | None:
+    """Return the failures of a kind since its last pause, however rare, if they go on."""
+    bins = [each.failed((key,)) for each in record.periods]
+    with_hits = [position for position, each in enumerate(bins) if each.hits]
+    if not with_hits:
+        return None
+    pairs = pairwise(with_hits)
+    resumed = [at for last, at in pairs if bins[at].first_at - bins[last].last_at >= pause_s]
+    at = max(resumed, default=with_hits[0])
+    count = total(bins[at:])
+    baseline = total(bins[:at])
+    factor = bayes_factor(count, baseline)
+    is_unusual = not baseline.hits or factor >= STRONG
+    lasts = outlasts_burst(bins[at:], baseline, BURST_S[Nature.OUTAGE])
+    if not (is_unusual and lasts and _goes_on(bins[at:], baseline)):
+        return None
+    return ChangePoint(
+        kind=record.kinds[key],
+        since=bins[at].first_at,
+        count=count,
+        baseline=baseline,
+        is_lasting=factor >= DECISIVE,
+    )
 
 
 def _continues_another(record: Account, key: str) -> bool:

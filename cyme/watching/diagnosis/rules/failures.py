@@ -51,6 +51,9 @@ UNRELIEVED_S: Final = 300.0
 #: A broadcast fails on a worker if so many of its copies have failed there in a row.
 COPIES_MIN: Final = 5
 
+#: A process counts as broken after more than this many of the errors below, at any rate.
+PROCESS_ERRORS_MIN: Final = 5
+
 #: These errors describe the process that raises them, so they need no comparison with other
 #: workers. It has used up its file descriptors or threads, or keeps a dead connection.
 _OF_PROCESS: Final = re.compile(
@@ -122,7 +125,20 @@ def _findings(facts: Facts, name: NameFacts) -> Iterator[Finding]:
     if any(each.runs_s.count(FAILED) >= ERRORS_MIN for each in name.runs):
         changes = change_points.fails_more(record, recent, now, rise=0.0)
         yield from filter(None, (_of_one_worker(name, each) for each in changes))
+    yield from _of_single_processes(facts, name, recent)
     yield from _of_copies(facts, name)
+
+
+def _of_single_processes(facts: Facts, name: NameFacts, kinds: Sequence[str]) -> Iterator[Finding]:
+    """Yield the workers with a broken process, which may get only a small part of the tasks."""
+    record = name.errors
+    for key in (each for each in kinds if _OF_PROCESS.search(record.kinds[each].exception)):
+        if change := change_points.keeps_coming(record, key, LATELY_S):
+            raised_on = _raised_on(name, change.kind, change.since)
+            slots = sum(it.slots_max or 0 for it in facts.workers if it.instance in raised_on)
+            # After an outage, each process may fail once before it connects again.
+            if change.count.hits > max(slots, PROCESS_ERRORS_MIN):
+                yield from _of_processes(facts, name, change)
 
 
 def _of_copies(facts: Facts, name: NameFacts) -> Iterator[Finding]:

@@ -193,6 +193,50 @@ def test_only_running_workers_that_have_lately_run_out_of_files_need_a_restart()
     assert "until a restart" not in broker.reason(workers=[stopped_worker(), worker("w2")])
 
 
+BROKEN_SESSION = "PendingRollbackError('Can't reconnect until invalid transaction is rolled back.')"
+
+
+def rarely_failing(broker, times, exception=BROKEN_SESSION):
+    for _ in range(times):
+        failing_with(broker.run("." * 30, after_s=0.3), exception, 1)
+    return broker
+
+
+def test_a_broken_process_is_named_although_it_gets_few_of_the_tasks():
+    [found] = rarely_failing(healthy(), 12).findings(workers=[worker()])
+    assert found.reason.startswith("mail fails on w1 until a restart: PendingRollbackError")
+    assert found.command == "cyme restart w1"
+
+
+def test_other_rare_errors_do_not_blame_a_process():
+    assert not rarely_failing(healthy(), 12, "ValueError('no address')").findings(
+        workers=[worker()]
+    )
+
+
+def test_one_error_of_each_process_after_an_outage_is_no_broken_process():
+    large = worker()
+    large = replace(large, answer=replace(large.answer, slots=16))
+    assert not rarely_failing(healthy(), 12).findings(workers=[large])
+
+
+def test_a_broken_process_is_no_finding_once_its_errors_have_stopped():
+    assert (
+        not rarely_failing(healthy(), 12).run("." * 400, after_s=0.3).findings(workers=[worker()])
+    )
+
+
+def test_the_errors_of_a_process_that_broke_earlier_do_not_count_again():
+    broker = rarely_failing(healthy(), 12).run("." * 700, after_s=1.0)
+    assert not rarely_failing(broker, 2).findings(workers=[worker()])
+
+
+def test_a_retry_that_cures_the_error_of_a_process_is_no_finding():
+    broker = healthy()
+    broker.add_event("retried", exception=BROKEN_SESSION)
+    assert not broker.run("...").findings(workers=[worker()])
+
+
 def recovered(exception="KeyError()"):
     broker = healthy()
     broker.now += 700
