@@ -30,6 +30,7 @@ def test_a_verdict_is_short_and_folds_what_cyme_cannot_know(cluster, open_page, 
             {"text": "1 periodic task stopped", "is_unknown": False},
         ],
         "basis_text": "Checked 1 queue.",
+        "unknown": ["the tasks of last night"],
     }
     page.route("**/cluster/why/", lambda route: route.fulfill(json=why))
     page.evaluate(GO, "/admin/")
@@ -39,6 +40,7 @@ def test_a_verdict_is_short_and_folds_what_cyme_cannot_know(cluster, open_page, 
     expect(notice.get_by_text(unseen)).to_be_hidden()
     notice.get_by_text("What Cyme does not know").click()
     expect(notice.get_by_text(unseen)).to_be_visible()
+    expect(notice.get_by_text("the tasks of last night")).to_be_visible()
     assert barriers(page, axe) == []
 
 

@@ -93,8 +93,8 @@ def reserved_verdict(branch, monkeypatch):
 
 def test_a_verdict_with_a_reservation_does_not_repeat_that_nothing_is_stuck(cli, reserved_verdict):
     (unseen, died), checked = reserved_verdict
-    lines = ["Nothing is stuck.", f"But {unseen}, and {died}. {checked}"]
-    assert cli("why").lines == cli("status").lines[-2:] == lines
+    lines = ["Nothing is stuck.", f"But {died}.", checked, f"{unseen}."]
+    assert cli("why").lines == cli("status").lines[-4:] == lines
 
 
 def test_the_parts_of_a_verdict_have_their_own_fields(cli, reserved_verdict):

@@ -97,11 +97,16 @@ def _summary_lines(
 
 def verdict_lines(session: CommandSession, diagnosis: DiagnosisInfo) -> Iterator[str]:
     """Yield an answer without findings in colour, and its reservations below it."""
-    if clauses := [each.text for each in diagnosis.reservations]:
-        yield session.painted(one_line(diagnosis.answer), Paint.GOOD)
-        yield one_line(f"But {', and '.join(clauses)}. {diagnosis.basis_text}")
-    else:  # a branch that does not run gives no verdict
-        yield session.painted(one_line(diagnosis.verdict or "All is well."), Paint.GOOD)
+    if not diagnosis.reservations:
+        verdict = diagnosis.verdict or "All is well."  # a branch that does not run gives none
+        yield session.painted(one_line(verdict), Paint.GOOD)
+        return
+    yield session.painted(one_line(diagnosis.answer), Paint.GOOD)
+    for each in diagnosis.reservations:
+        if not each.is_unknown:
+            yield one_line(f"But {each.text}.")
+    yield one_line(diagnosis.basis_text)
+    yield from (one_line(f"{each.text}.") for each in diagnosis.reservations if each.is_unknown)
 
 
 def finding_lines(session: CommandSession, findings: Sequence[FindingInfo]) -> Iterator[str]:

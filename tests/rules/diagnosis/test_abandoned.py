@@ -30,6 +30,12 @@ def test_one_new_message_puts_it_in_use_for_good():
     assert in_use([OLD], [READ], more, more, more, more) == [False] * 2 + [True] * 4
 
 
+def test_a_restart_does_not_make_a_queue_with_an_alert_look_abandoned():
+    pasts = StrayPasts()
+    assert pasts.split([OLD], 0, 30, alerted=["mails_old"]) == ((OLD,), ())
+    assert pasts.split([OLD], 3600, 3630) == ((OLD,), ())
+
+
 def test_without_an_age_it_must_have_been_there_first_and_stay_as_it_is():
     assert in_use([READ], [READ], [READ]) == [True, True, False]
     assert in_use([], [READ], [READ], [READ], [READ])[-1]

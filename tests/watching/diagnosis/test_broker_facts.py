@@ -156,6 +156,35 @@ def test_a_stand_in_for_the_leader_says_what_it_has_not_checked(
     assert gather().gaps == (events, *rest)
 
 
+def test_a_watch_of_rabbitmq_says_that_it_may_miss_queues_unless_senders_name_them(shop, finder):
+    def gaps(*queues):
+        return finder.gather(shop.question(*queues, broker=RABBIT), timeout_s=60.0).gaps
+
+    assert gaps() == ()  # apps declare their queues
+    shop.service.running_workers.is_watched = lambda _broker: True
+    [gap] = gaps()
+    assert "RabbitMQ lists no queues" in gap
+    assert gaps("orders") == ()
+    shop.hear("one", "sent received")
+    assert gaps() == ()
+    shop.hear("two", "received")
+    assert gaps() == (gap,)
+
+
+def test_the_queue_of_an_alert_is_sought_again_after_a_restart(shop, finder, gather):
+    about = {"id": "1", "app": "shop", "reason": "", "since": NOW}
+    finder._alerts = lambda: (
+        Alert(kind="queue-unconsumed", subject="receipts", **about),
+        Alert(kind="tasks-failing", subject="pay", **about),
+    )
+    searches = []
+    shop.inspections.strays = lambda _broker, search, **_: searches.append(search) or []
+    gather()
+    guesses = searches[0].guesses
+    assert guesses[0] == "receipts"
+    assert "pay" not in guesses
+
+
 def test_only_present_watched_workers_of_the_queue_are_asked(shop, gather):
     shop.watch(
         past("here@h", "mail"),

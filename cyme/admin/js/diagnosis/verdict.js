@@ -52,7 +52,7 @@ export function verdictPanel(/** @type {Context} */ context) {
     write(attention.querySelector("h2"), found.length ? "Needs attention" : "Muted");
     summary.hidden = found.length > 0 && isWhole;
     const wasOpen = summary.querySelector("details")?.open;
-    refill(summary, [isWhole, isWhole || unknown, verdict], () =>
+    refill(summary, [isWhole, unknown, verdict], () =>
       isWhole
         ? calmNotice(diagnosis)
         : notice({ kind: "warn", title: "Not everything could be checked", body: foldedList(NOT_KNOWN, unknown) }),
@@ -72,13 +72,13 @@ export function verdictPanel(/** @type {Context} */ context) {
 }
 
 function calmNotice(/** @type {Partial<Schema.DiagnosisReply>} */ diagnosis) {
-  const { verdict, answer, reservations = [], basis_text: basis } = diagnosis;
+  const { verdict, answer, reservations = [], basis_text: basis, unknown: gaps = [] } = diagnosis;
   const known = reservations.filter((each) => !each.is_unknown).map((each) => each.text);
   const unknown = reservations.filter((each) => each.is_unknown).map((each) => each.text);
   const body = [
-    known.length > 0 && h("p", {}, `But ${known.join(", and ")}.`),
+    ...known.map((clause) => h("p", {}, `But ${clause}.`)),
     h("p", {}, basis),
-    foldedList(NOT_KNOWN, unknown),
+    foldedList(NOT_KNOWN, [...unknown, ...gaps]),
   ];
   // During an upgrade, a load balancer may pass the request to a branch that sends only the verdict.
   return notice({ kind: "ok", title: answer ?? verdict, body });

@@ -21,6 +21,8 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable
 from cyme.models.alerts import Alert
+from cyme.models.broker import RABBITMQ
+from cyme.models.catalogue import NamedAlert
 from cyme.models.inspection import Failure, Inspection
 from cyme.models.records import Broker, Instance
 from cyme.models.stacks import Thread
@@ -70,6 +72,11 @@ ANSWER_S: Final = 0.006
 
 #: The timeout for other branches to try a broker that this one cannot connect to, in seconds.
 WITNESS_S: Final = 0.7
+
+_UNLISTED: Final = (
+    "whether tasks wait in a queue that no worker consumes from (RabbitMQ lists no queues, so ask "
+    "'cyme why QUEUE')"
+)
 
 
 class BrokerFactFinder(UseCases):
@@ -147,7 +154,7 @@ class BrokerFactFinder(UseCases):
 
         # These sources run side by side, while this greenlet reads the queues.
         inspecting = sources.spawn(self._inspect, asked, askable[:WORKERS_MAX], watched)
-        searching = sources.spawn(self._queue_facts.strays, asked, ledger)
+        searching = sources.spawn(self._queue_facts.strays, asked, ledger, self._alerted(asked))
         checking = sources.spawn(self._backend_facts.faults, running)
         measuring = sources.spawn(self._cluster_facts.recent_memory, running)
         sources.spawn(self._outcome_facts.extend, ledger.outcomes, asked.apps)
@@ -177,7 +184,7 @@ class BrokerFactFinder(UseCases):
         gaps = (*_gaps(nodes, inspection), *_unasked(len(readers), WATCHED_MAX))
         if of_leader := self._gaps_without_leader(asked):
             facts = replace(facts, missed_at=facts.now)
-        facts = replace(facts, gaps=(*of_leader, *gaps))
+        facts = replace(facts, gaps=(*of_leader, *gaps, *self._unlisted_queues(asked, ledger)))
         reading = sources.spawn(self._stack_facts.stacks, facts, deadline - time.monotonic())
         workers = self._history_facts.workers(
             asked, facts, ledger.outcomes, timeout_s=deadline - time.monotonic()
@@ -212,6 +219,19 @@ class BrokerFactFinder(UseCases):
             names = tuple(self._outcome_facts.names(asked, ledger.outcomes, asked.apps, tasks))
             facts = self._outcome_facts.with_work(replace(facts, names=names), self._cancelled)
         return self._event_facts.added(asked, facts, deadline)
+
+    def _alerted(self, asked: Asked) -> list[str]:
+        """Return the queues that have an alert because no worker consumes from them."""
+        alerts = (each for each in self._alerts() if each.kind == NamedAlert.QUEUE_UNCONSUMED)
+        return [each.subject for each in alerts if asked.may_concern(each.app)]
+
+    def _unlisted_queues(self, asked: Asked, ledger: TaskLedger) -> tuple[str, ...]:
+        """A watch learns queues from workers and from senders' events, or else from the broker."""
+        is_listed = asked.broker.kind is not RABBITMQ or not self._workers.is_watched(asked.broker)
+        if is_listed or not asked.is_about_all:
+            return ()
+        are_announced = {each.sent_at is not None for each in ledger.recents} == {True}
+        return () if are_announced else (_UNLISTED,)
 
     def _without_broker(self, broker: Broker, failure: Failure) -> Facts:
         url = broker.masked_url

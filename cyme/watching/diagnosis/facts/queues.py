@@ -135,12 +135,18 @@ class QueueFactFinder(UseCases):
                 later[each.name] = replace(facts, depth_before=each.depth)
         return [later.get(each.name, each) for each in queues]
 
-    def strays(self, asked: Asked, ledger: TaskLedger) -> tuple[Strays, Strays]:
-        """Search for stray queues, and return those in use and the abandoned ones."""
+    def strays(
+        self, asked: Asked, ledger: TaskLedger, alerted: Collection[str] = ()
+    ) -> tuple[Strays, Strays]:
+        """Search for stray queues, and return those in use and the abandoned ones.
+
+        Args:
+            alerted: The queues with an alert for lack of a worker. Only that outlasts a restart.
+        """
         declared = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
         remembered = [name for key, name in self._remembered if key == asked.key]
         queues = _to_seek_elsewhere(asked, remembered)
-        guesses = dict.fromkeys([*remembered, *self._guesses(queues, ledger)])
+        guesses = dict.fromkeys([*remembered, *alerted, *self._guesses(queues, ledger)])
         undeclared = [name for name in guesses if name not in declared]
         search = StraySearch(
             known=declared,
@@ -159,7 +165,7 @@ class QueueFactFinder(UseCases):
             self._list_strays(asked, strays, ledger)
         pasts = self._pasts[asked.place] = self._pasts.get(asked.place) or StrayPasts()
         now = self._clock.wall()
-        return pasts.split(strays, now, now - ledger.missed_at)
+        return pasts.split(strays, now, now - ledger.missed_at, alerted)
 
     def _list_strays(self, asked: Asked, strays: Iterable[StrayQueue], ledger: TaskLedger) -> None:
         """Add them to the lists of a watch, which learns all other queues from their workers."""

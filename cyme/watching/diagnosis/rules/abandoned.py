@@ -5,12 +5,12 @@ Laws:
 * a queue is abandoned if its messages are from before Cyme listened, and none has come since;
 * a broker may not show how long a queue has been idle, and any reader resets that time. So a queue
   that the first search has found is also abandoned once it has not grown for ``LATELY_S``;
-* a queue that has grown is never abandoned.
+* a queue that has grown is never abandoned, nor is one whose alert has outlasted a restart.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from math import inf
 from typing import Final, NamedTuple
 
@@ -42,7 +42,11 @@ class StrayPasts:
         self._has_searched = False
 
     def split(
-        self, strays: Iterable[StrayQueue], now: float, listened_s: float
+        self,
+        strays: Iterable[StrayQueue],
+        now: float,
+        listened_s: float,
+        alerted: Container[str] = (),
     ) -> tuple[Strays, Strays]:
         """Note the result of a search, and return the queues in use and the abandoned ones."""
         lists: dict[tuple[str, str], list[StrayQueue]] = {}  # Redis has one for each priority
@@ -54,6 +58,8 @@ class StrayPasts:
             depth = sum(it.depth for it in own)
             idle_s = min(it.idle_s or 0.0 for it in own)
             wait_s = 0.0 if idle_s > listened_s else inf if self._has_searched else LATELY_S
+            if own[0].name in alerted:
+                wait_s = inf
             past = self._pasts.get(key) or _Past(depth, now - idle_s, now + wait_s)
             # Fewer messages may be new ones too, after a purge.
             past = self._pasts[key] = past if depth == past.depth else _Past(depth, now, inf)
