@@ -5,7 +5,7 @@ folder               job
 ===================  =============================================================================
 ``admin``            The page: its screens, its style and its scripts.
 ``cli``              The ``cyme`` command.
-``client``           The Python client, and fleet files.
+``client``           The Python client, fleet files, and the packing of a project that is shipped.
 ``branch``           The start of a branch or a watch: settings, wiring and signals. ``--store``.
 ``api``              HTTP: the server, the routes, logins, ``/metrics`` and Flower's API.
 ``hosting``          Runs workers on machines: supervisor, cluster, deploys, shipped code, backups.
@@ -17,7 +17,7 @@ folder               job
 ``interpreter``      Starts and ends processes in the interpreters of applications.
 ``store``            Records on the disk and in memory, and the journal of events.
 ``peers``            Calls to other branches.
-``models``           Plain values, and the declarations of parameters.
+``models``           Plain values and their rules: records, releases, parameters, causes, alerts.
 ``base``             Text and the masks for secrets, archives, greenlets, clocks and the build.
 ``worker_protocol``  The names and broker functions that a branch shares with its workers.
 ``data``             The units for systemd.

@@ -6,7 +6,8 @@ of the repository. It has no third-party code, so the content security policy ca
 own files only.
 
 * ``h`` of ``dom.js`` builds all elements. Data never becomes markup.
-* A screen is a module in ``screens/``. Its ``mount`` returns the function that unmounts it.
+* A screen is a module in ``screens/``. Its ``mount`` returns the function that unmounts it. The
+  other folders have the parts that several screens share, by their subject.
 * ``live.js`` loads lists once and updates them from one event stream. The tabs of a browser share
   that stream (``shared-stream.js``), and nothing else keeps a connection open.
 * Only ``api.js`` sends requests.

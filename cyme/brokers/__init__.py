@@ -3,6 +3,14 @@
 Every method that waits has a deadline in seconds, and raises only errors of ``cyme.errors``. A
 method may switch greenlets but never blocks the process.
 
+* ``connection`` has the connections and the layouts of queues that the other folders share.
+* ``events`` receives and decodes the events of tasks and workers.
+* ``control`` sends remote control commands, and inspects workers and the server.
+* ``queues`` reads the depths and the messages of queues.
+* ``tasks`` sends tasks, and reads their results.
+* ``schedules`` has the lease for sending periodic tasks.
+* ``embedded`` runs the default broker.
+
 A ``BrokerAccess`` has all adapters for one way to brokers (``branch.access``).
 ``branch.broker_access`` builds one for direct brokers and one for relayed brokers, and chooses
 between them. Other code asks what a broker can do.

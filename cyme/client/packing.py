@@ -1,4 +1,7 @@
-"""Packs a project. The same files give the same archive, whatever their times, owners and order."""
+"""Chooses the files of a project, with git if it can, and packs them.
+
+The same files give the same archive, whatever their times, owners and order.
+"""
 
 from __future__ import annotations
 

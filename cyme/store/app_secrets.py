@@ -1,4 +1,4 @@
-"""The secrets that the output of an app may contain, including those that were replaced.
+"""The secrets that are masked in the output of an app, including those that were replaced.
 
 An error or a log line outlasts the variable that it shows. The kept releases have the earlier
 values of an app on every branch. Those of an instance are known until this branch restarts.

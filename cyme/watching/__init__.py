@@ -36,11 +36,11 @@ folder             subject
 ``queues``         Polls the depths of queues.
 ``collecting``     Listens to the task events of brokers.
 ``accounts``       The statistics that decide whether the work of a task has changed.
-``ledger``         Recent tasks, counters and the states of workers, in memory.
+``ledger``         Recent tasks, workers' states, and what is usual for each task name, in memory.
 ``history``        The task history in SQLite, and its search.
 ``listing``        The filters and orders of lists of tasks.
 ``performance``    Run times, processor time and memory of each task name.
 ``attempts``       The fields and the state of one task, derived from its events.
-``values``         Masks arguments, results and errors, and matches texts in them.
+``values``         Applies the masks of ``base.text`` to events, and matches texts in values.
 =================  ===============================================================================
 """

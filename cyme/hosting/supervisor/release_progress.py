@@ -1,4 +1,4 @@
-"""How far the worker of an instance is with the revision that its release gives it."""
+"""How far a worker is with the revision of its release. A deploy or a rollback waits for that."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 The event leader of each broker diagnoses its queues, workers and tasks. The branch that is asked
 adds the findings about branches and instances. A question about one subject gets a subset of the
-same findings.
+same findings. The answer about one task or schedule also says where that is, or how it has ended.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is usual for the tasks of each name, and which tasks were never run, died or were lost.
+"""Feeds the ``baselines`` of each name, and notes the tasks that never ran, died or were lost.
 
 The list of recent tasks forgets within a minute on a busy broker. These figures and tasks stay for
 as long as the diagnosis needs them.

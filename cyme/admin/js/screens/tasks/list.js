@@ -1,4 +1,4 @@
-/* The list of tasks, and below it their names and their course over time.
+/* The list and the search of tasks, and below it their names and their course over time.
 
    /admin/tasks/?q=mail&state=FAILURE&app=shop&queue=orders&name=shop.pay&hide=shop.ping&hours=24&sort=-runtime_s */
 
