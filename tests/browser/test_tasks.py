@@ -181,6 +181,20 @@ def test_how_a_task_ended_is_told_without_its_result(workshop, open_page, name, 
     expect(page.get_by_text("It may have succeeded.")).to_have_count(int(name == "UNKNOWN"))
 
 
+def test_the_tabs_of_states_fit_one_line_on_a_laptop(workshop, open_page):
+    page = open_page(workshop, "/admin/about")
+    page.set_viewport_size({"width": 1366, "height": 768})
+    counts = {"": 123_456, "SUCCESS": 120_000, "FAILURE": 3_456, "CURED": 12}
+    counts |= dict.fromkeys(("PENDING", "RECEIVED", "SCHEDULED", "STARTED", "RETRY", "REVOKED"), 10)
+    counts |= dict.fromkeys(("REJECTED", "LOST", "UNKNOWN"), 0)
+    reply = [{"state": name, "count": count, "is_exact": True} for name, count in counts.items()]
+    page.route("**/cluster/tasks/states/*", lambda route: route.fulfill(json=reply))
+    page.evaluate(GO, "/admin/tasks")
+    tabs = page.get_by_role("group", name="State").get_by_role("button")
+    expect(tabs.last).to_have_text("Done at a retry 12")
+    assert tabs.last.bounding_box()["y"] == tabs.first.bounding_box()["y"]
+
+
 @pytest.mark.long
 def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
     page = open_page(workshop, "/admin/about")
@@ -191,6 +205,7 @@ def test_the_screens_of_the_history_name_a_missing_period(workshop, open_page):
         page.evaluate(GO, f"/admin/{screen}")
         expect(page.get_by_role("heading", level=1)).to_have_text(screen.title())
         expect(page.locator(".missing-periods")).to_contain_text("too many came")
+        expect(page.get_by_text("too many came")).to_be_hidden()
     reply["missing_periods"].append({**period, "reason": "events-off", "detail": "they were off"})
     page.evaluate(GO, "/admin/")
     expect(page.locator(".missing-periods")).to_contain_text("may be too low, because of 1 period")

@@ -30,7 +30,7 @@ export async function mount(root, /** @type {Context} */ context) {
   await Promise.all([styled("task-lists"), loaded(context.live, "apps")]);
   if (context.signal.aborted) return () => {};
   const screen = new FailureList(context);
-  fill(root, head, screen.toolbar, screen.gaps.node, screen.body);
+  fill(root, head, screen.toolbar, screen.body, screen.gaps.node);
   poll(context.signal, LOOK_MS, () => screen.look());
   return () => screen.looking.abort();
 }

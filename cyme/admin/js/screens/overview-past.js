@@ -48,8 +48,8 @@ async function pastOverview(/** @type {Context} */ context, /** @type {Period} *
   const tasks = (filters) => href("tasks", { ...filters, ...query });
   return [
     gaps(figures, events),
-    lacking.node,
     tiles(figures, events, annotations, (screen) => href(screen, query)),
+    lacking.node,
     chart(figures, annotations, "Throughput", "tasks a minute", [
       { name: "Failed", tone: "bad", value: (point) => (point.failed * 60) / figures.step_s },
       { name: "Succeeded", tone: "accent", value: (point) => ((point.ended - point.failed) * 60) / figures.step_s },

@@ -136,8 +136,8 @@ export async function mount(root, /** @type {Context} */ context) {
     panel(
       { title: "Workflow list", note: total, flush: true, actions: [newest] },
       trouble,
-      gaps.node,
       table.node,
+      gaps.node,
       h("div", { class: "list-foot" }, older),
     ),
     hint,

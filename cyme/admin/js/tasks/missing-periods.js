@@ -5,7 +5,7 @@
 
 import { h, refill } from "../dom.js";
 import { moment, plural } from "../format.js";
-import { notice } from "../parts.js";
+import { foldedList } from "../parts.js";
 import { poll } from "../widgets/waiting.js";
 
 const SHOWN_MAX = 3;
@@ -28,7 +28,7 @@ export function missingPeriods(/** @type {Context} */ { api, signal }, draw = dr
 export function missingCounts(/** @type {Context} */ context, seconds) {
   const draw = (node, /** @type {Schema.MissingPeriodReply[]} */ periods) => {
     const uncounted = periods.filter((each) => !COUNTED.includes(each.reason));
-    drawNotice(node, uncounted, "The counts of tasks may be too low, because of");
+    drawFolded(node, uncounted, "The counts of tasks may be too low, because of");
   };
   const { node, show } = missingPeriods(context, draw);
   poll(context.signal, LOOK_MS, () => show({ since: String(seconds) }));
@@ -37,16 +37,16 @@ export function missingCounts(/** @type {Context} */ context, seconds) {
 
 function drawOfHistory(node, /** @type {Schema.MissingPeriodReply[]} */ periods) {
   const hasCounts = periods.every((each) => each.reason === "rows-dropped");
-  drawNotice(node, periods, hasCounts ? "The lists lack successful tasks of" : "The history may lack the tasks of");
+  drawFolded(node, periods, hasCounts ? "The lists lack successful tasks of" : "The history may lack the tasks of");
 }
 
-function drawNotice(node, /** @type {Schema.MissingPeriodReply[]} */ periods, lacks) {
+function drawFolded(node, /** @type {Schema.MissingPeriodReply[]} */ periods, lacks) {
   const lines = periods
     .slice(-SHOWN_MAX)
     .map((each) => `${moment(each.since)} to ${moment(each.until)}: ${each.detail}.`);
   const latest = periods.length > SHOWN_MAX ? "; these are the latest" : "";
   const title = `${lacks} ${plural(periods.length, "period")}${latest}`;
-  refill(node, [title, lines], () => [
-    lines.length > 0 && notice({ kind: "warn", title, body: lines.map((line) => h("p", {}, line)) }),
-  ]);
+  const wasOpen = node.querySelector("details")?.open;
+  refill(node, [title, lines], () => foldedList(title, lines));
+  if (wasOpen) node.querySelector("details")?.setAttribute("open", "");
 }

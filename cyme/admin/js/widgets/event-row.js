@@ -8,6 +8,7 @@
 
 import { h } from "../dom.js";
 import { badge, link, time } from "../parts.js";
+import { showsBranches } from "../screens.js";
 
 const BAD = /\.(disabled|failed|lost|unresponsive|rejected|refused)$|^alert\.(?!resolved$)/;
 const WARNINGS = "suspect backoff ended killed exited retried requeued revoked forgotten left drained orphan-ended";
@@ -41,7 +42,7 @@ export function subjectOf(/** @type {Schema.EventReply} */ event, href) {
   if (queue && app) return link(queue, href("queues", app, queue), { class: "strong" });
   if (schedule && app) return link(schedule, href("schedules", app, schedule), { class: "strong" });
   if (app) return link(app, href("apps", app), { class: "strong" });
-  const branch = named(data, "branch") || (OF_BRANCH.test(event.kind) ? event.branch : "");
+  const branch = named(data, "branch") || (OF_BRANCH.test(event.kind) && showsBranches() ? event.branch : "");
   if (branch && !NAMED.test(event.kind)) return link(branch, href("branches", branch), { class: "strong" });
   const name = event.kind.startsWith("session.")
     ? whoDid(event)

@@ -63,7 +63,7 @@ export async function mount(root, /** @type {Context} */ context) {
     if (runs > 0) figures.update(reply);
   };
   const report = polledReport(context, { load, show });
-  fill(root, head, report.node, gaps.node, body);
+  fill(root, head, report.node, body, gaps.node);
   void report.look();
   return undefined;
 }

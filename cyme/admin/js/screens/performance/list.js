@@ -106,9 +106,9 @@ class Ranking {
       }),
       h("div", { class: "toolbar" }, search, this.apps),
       this.report.node,
-      this.gaps.node,
       this.regressions,
       this.ranking,
+      this.gaps.node,
       h(
         "p",
         { class: "footnote" },

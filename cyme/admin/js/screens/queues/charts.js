@@ -54,12 +54,12 @@ export function queueCharts(/** @type {Context} */ context, app, queue) {
     "div",
     { class: "stack" },
     trouble,
-    gaps.node,
     h(
       "div",
       { class: "columns" },
       panel({ title: "Depth", note: "the last hour, measured once a minute" }, depth.node),
       panel({ title: "Throughput", note: "tasks a minute, the last hour" }, ended.node),
     ),
+    gaps.node,
   );
 }

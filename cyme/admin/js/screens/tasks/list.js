@@ -154,8 +154,8 @@ class TaskList {
       this.trouble,
       this.reach,
       this.queueNote,
-      this.gaps.node,
       this.table.node,
+      this.gaps.node,
       h("div", { class: "list-foot" }, this.older, " ", this.urlButton),
     );
     this.namesPeriod = h("span");

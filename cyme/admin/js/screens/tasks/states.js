@@ -23,6 +23,8 @@ const STATES = [
   ["UNKNOWN", "Outcome unknown"],
   ["CURED", "Done at a retry"],
 ];
+/** These have a tab only while they may have tasks, so that the tabs fit on one line. */
+const RARE = ["REJECTED", "LOST", "UNKNOWN", "CURED"];
 
 export function stateTabs(/** @type {Context} */ { api, live }, /** @type {(state: string) => unknown} */ chosen) {
   const node = tabs({ label: "State", value: "", options: STATES, run: chosen });
@@ -40,6 +42,7 @@ export function stateTabs(/** @type {Context} */ { api, live }, /** @type {(stat
         const isShort = state === "PENDING" && filledQueues(live, query).length > 0;
         write(numbers[index], known && !isShort ? ` ${count(known.count)}${known.is_exact ? "" : "+"}` : "");
         numbers[index].dataset.empty = String(!known?.count);
+        node.children[index].classList.toggle("unused", RARE.includes(state) && known?.count === 0);
       });
     },
   };
