@@ -57,15 +57,19 @@ def lines_of(session: CommandSession, app: str) -> Iterator[str]:
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
-    if order := application.restart_order:
+    # A watch restarts no worker, and deploys no code.
+    if (order := application.restart_order) and not session.is_lone_watch:
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
         yield f"  reason: {one_line(application.restart_order_reason)}"
-    if deployed := application.deployed:
+    if (deployed := application.deployed) and not session.is_lone_watch:
         yield "deployed code"
         yield from table(session, _CODE, deployed, indent="  ")
+    settings = application.settings
+    if session.is_lone_watch and application.celery is None:  # the defaults would be guesses
+        settings = [each for each in settings if each.origin != "default"]
     yield "settings"
-    yield from table(session, _SETTINGS, application.settings, indent="  ")
+    yield from table(session, _SETTINGS, settings, indent="  ")
     if application.queues:
         yield "queues of the application"
         default: Column[QueueInfo] = column("DEFAULT", lambda it: it.name in application.consumed)

@@ -116,7 +116,7 @@ def event_subject(row: EventInfo) -> str:
     if data.get("alert"):
         return f"{data['alert'].partition('-')[0]}/{text_of(data.get('subject'))}"
     nouns = [("queue", None), ("schedule", None), ("app", row.app)]
-    if row.kind.startswith(("branch", "cluster")):
+    if row.kind.startswith("branch"):
         nouns.append(("branch", row.branch))  # in other events, the branch is only the observer
     names = ((noun, data.get(noun) or name) for noun, name in nouns)
     return next((f"{noun}/{name}" for noun, name in names if name), "")

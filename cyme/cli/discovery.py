@@ -100,7 +100,7 @@ def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
     first = next(iter(running.values()))
     which = f", the first of {len(running)}" if len(running) > 1 else ""
     same = {url: branch for url, branch in running.items() if branch.cluster == first.cluster}
-    return same, f"the branch {first.id!r} runs on this machine{which}"
+    return same, f"{first.id!r} runs on this machine{which}"
 
 
 def _is_cyme(url: str) -> bool:

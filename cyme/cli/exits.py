@@ -28,13 +28,13 @@ class Exit(IntEnum):
         ),
     )
     USAGE = 2, "the command line, a file or a parameter is invalid; nothing was changed"
-    NOT_FOUND = 3, "there is no such app, instance, queue, branch, task, token or context"
+    NOT_FOUND = 3, "there is no such app, worker, queue, task or other object"
     NOT_ALLOWED = 4, "a token is missing or unknown, or its role does not allow this"
     CONFLICT = (
         5,
         "the request conflicts with an existing object, or the object has changed meanwhile",
     )
-    UNREACHABLE = 6, "no branch can be reached, or the branch cannot reach a service that it needs"
+    UNREACHABLE = 6, "Cyme cannot be reached, or it cannot reach a service that it needs"
     TIMED_OUT = 7, "the command timed out; the change may still happen"
     PARTLY = 8, "the command succeeded only in part; the output shows which part"
     REFUSED = (

@@ -13,7 +13,7 @@ from typing import Any
 
 from cyme.cli import kinds
 from cyme.cli.kinds import ResourceKind
-from cyme.cli.printing import form_of, print_next
+from cyme.cli.printing import form_of, print_next, shown_columns
 from cyme.cli.reading import rows_of
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.workers import instances_app
@@ -148,7 +148,7 @@ def _what_matters(row: Row | None) -> str:
 def printer(session: CommandSession, kind: ResourceKind[Any]) -> Callable[[Sequence[Row]], None]:
     """Return a function that prints rows as they arrive. Columns grow to fit them."""
     form = form_of(session)
-    columns = list(kind.columns_for(wide=form.name == "wide"))
+    columns = shown_columns(session, kind, form)
     room = _ROOM_OF_EVENTS if kind is kinds.EVENTS else _ROOM
     if kind is not kinds.EVENTS and "STATE" not in {column.title for column in columns}:
         columns.insert(1, state(lambda it: AnyRow(it).state))  # to show "gone" for deleted rows

@@ -94,7 +94,7 @@ APPS: ResourceKind[AppInfo] = ResourceKind(
     AppInfo, "apps", "app", ("a",), "name",
     (
         column("NAME", lambda it: it.name, flexible=True),
-        number("INSTANCES", lambda it: len(it.instances), optional=True),
+        number("INSTANCES", lambda it: len(it.instances), optional=True, watch_title="MANAGED"),
         column("POOL", lambda it: it.pool, optional=True),
         Column("CONC", cells.concurrency, right=True, optional=True),
         Column("BROKER", cells.broker_url, flexible=True),
@@ -135,7 +135,7 @@ PAST_RUNS: Sequence[Column[PastRunInfo]] = (
     number("DELAY", lambda it: it.delay_s, write=figures.seconds),
     number("RUNTIME", lambda it: it.runtime_s, write=figures.seconds),
     column("UUID", lambda it: it.uuid),
-    column("EXCEPTION", lambda it: it.exception, flexible=True),
+    column("EXCEPTION", lambda it: it.exception, flexible=True, below=True),
 )
 SCHEDULES: ResourceKind[ScheduleInfo] = ResourceKind(
     ScheduleInfo, "schedules", "schedule", ("sched", "s"), "name",
@@ -190,7 +190,7 @@ TASKS: ResourceKind[SeenTaskInfo] = ResourceKind(
     SeenTaskInfo, "tasks", "task", ("t",), "uuid",
     (
         column("UUID", lambda it: it.uuid),
-        column("NAME", lambda it: it.name, flexible=True),
+        column("NAME", lambda it: it.name, flexible=True, main=True),
         state(lambda it: it.state),
         column("QUEUE", lambda it: it.queue, flexible=True, optional=True),
         Column("WORKER", cells.task_runner, flexible=True, optional=True),
@@ -204,8 +204,8 @@ TASKS: ResourceKind[SeenTaskInfo] = ResourceKind(
         column("OWN STATE", lambda it: it.own_state, wide=True),
         column("PROGRESS", lambda it: it.progress, wide=True, flexible=True),
         column("RESULT", lambda it: it.result, wide=True, flexible=True),
-        Column("ARGUMENTS", cells.task_arguments, flexible=True),
-        column("EXCEPTION", lambda it: it.exception, flexible=True),
+        Column("ARGUMENTS", cells.task_arguments, flexible=True, main=True),
+        column("EXCEPTION", lambda it: it.exception, flexible=True, below=True),
     ),
 )  # fmt: skip
 #: The columns for a worker's current tasks.
@@ -225,7 +225,7 @@ EVENTS: ResourceKind[EventInfo] = ResourceKind(
         column("KIND", lambda it: it.kind, paint=cells.event_paint),
         Column("SUBJECT", cells.event_subject, flexible=True),
         column("APP", lambda it: it.app, wide=True, flexible=True),
-        column("BRANCH", lambda it: it.branch, wide=True, flexible=True),
+        column("BRANCH", lambda it: it.branch, wide=True, flexible=True, watch_title="SERVER"),
         column("BY", lambda it: it.data.get("by"), wide=True),
         column("REASON", lambda it: it.reason, flexible=True, folds=True),
     ),
@@ -288,7 +288,7 @@ FAILURES: ResourceKind[FailureGroupInfo] = ResourceKind(
         age("LAST", lambda it: it.last_at),
         Column("NEW-IN", cells.first_release, wide=True),
         column("EXAMPLE", lambda it: it.example, wide=True),
-        Column("MESSAGE", cells.failure_message, flexible=True),
+        Column("MESSAGE", cells.failure_message, flexible=True, below=True),
     ),
 )  # fmt: skip
 WORKFLOWS: ResourceKind[ListedWorkflowInfo] = ResourceKind(
@@ -301,7 +301,7 @@ WORKFLOWS: ResourceKind[ListedWorkflowInfo] = ResourceKind(
         age("AGE", lambda it: it.began_at),
         Column("TOOK", cells.workflow_duration, right=True),
         column("APP", lambda it: it.app, wide=True, flexible=True),
-        column("EXCEPTION", lambda it: it.exception, flexible=True),
+        column("EXCEPTION", lambda it: it.exception, flexible=True, below=True),
     ),
 )  # fmt: skip
 RELEASES: ResourceKind[ReleaseInfo] = ResourceKind(
@@ -362,7 +362,7 @@ WORKERS: ResourceKind[WorkerRow] = ResourceKind(
         column("NAME", lambda it: it.name, flexible=True),
         column("APP", lambda it: it.app, flexible=True),
         state(lambda it: it.state),
-        column("BRANCH", lambda it: it.branch, flexible=True, optional=True),
+        column("BRANCH", lambda it: it.branch, flexible=True, optional=True, watch_title="SERVER"),
         column("QUEUES", lambda it: it.queues, flexible=True),
         number("SLOTS", lambda it: it.slots),
         number("BUSY", lambda it: it.busy),
@@ -427,7 +427,7 @@ AUDIT: ResourceKind[AuditEntryInfo] = ResourceKind(
         column("BY", lambda it: it.by, flexible=True),
         column("ROLE", lambda it: it.role, wide=True),
         column("FROM", lambda it: it.address),
-        column("BRANCH", lambda it: it.branch, wide=True, flexible=True),
+        column("BRANCH", lambda it: it.branch, wide=True, flexible=True, watch_title="SERVER"),
         column("KIND", lambda it: it.kind),
         column("OUTCOME", lambda it: it.outcome),
         number("STATUS", lambda it: it.status, wide=True),

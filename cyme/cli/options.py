@@ -169,9 +169,9 @@ _REPLY = click.Choice(("pretty", "json"))
 APP = kept("-a, --app APP", "The app to work on.", type=APP_NAME)
 NOWAIT = kept("-n, --nowait", "Do not wait for a change; Cyme finishes it.")
 CONNECTION = (
-    kept("-u, --url URL", "The branch to talk to; separate several with commas."),
+    kept("-u, --url URL", "The URL of Cyme; separate several with commas."),
     kept("--context NAME", "The context to use for this command.", type=CONTEXT),
-    kept("--state-dir DIR", "Find the branch that runs with this --state-dir.", type=_DIRECTORY),
+    kept("--state-dir DIR", "Find the Cyme that runs with this --state-dir.", type=_DIRECTORY),
     kept(
         "--timeout SECONDS", "How long to wait for an answer.  [default: 30]", type=_TIMEOUT_RANGE_S
     ),

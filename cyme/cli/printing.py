@@ -90,7 +90,7 @@ def print_rows(
             lacks["missing_branches"] = sorted(session.missing_branches)
         print_data(session, rows[0] if single and rows else {"items": list(rows), **lacks}, form)
     elif rows:
-        columns = kind.columns_for(wide=form.name == "wide")
+        columns = shown_columns(session, kind, form)
         session.out_lines(table(session, columns, rows, headers=not session.given.no_headers))
     else:
         app = None if "app" in session.given.unread else session.given.app
@@ -99,6 +99,18 @@ def print_rows(
         session.info("The recorded periods have no match." if missing else nothing or usual)
     if missing and form.name not in {"json", "yaml"}:
         warn_of_periods(session, missing)
+
+
+def shown_columns(
+    session: CommandSession, kind: ResourceKind[InfoT], form: Form
+) -> list[Column[InfoT]]:
+    """Return the columns of a kind's table, with the headings for a watch if it is of one."""
+    return [
+        each._replace(title=each.watch_title)
+        if each.watch_title and session.is_lone_watch
+        else each
+        for each in kind.columns_for(wide=form.name == "wide")
+    ]
 
 
 def warn_of_periods(session: CommandSession, periods: Sequence[MissingPeriodInfo]) -> None:

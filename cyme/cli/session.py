@@ -141,25 +141,41 @@ class CommandSession:
         except (ClientError, CommandFailed):
             return False
 
-    def need_app(self, argument: str | None = None) -> str:
-        """Return the app of a command's argument, or else that of ``-a`` or the default one.
+    @cached_property
+    def is_lone_watch(self) -> bool:
+        """Whether it is a watch without instances or other branches, whose users know neither."""
+        if not self.is_watch:
+            return False
+        try:
+            branches = self.client.all_branches()
+        except ClientError:  # the token of one app may not list them
+            return False
+        return len(branches) == 1 and not branches[0].info.instances
 
-        The only app of a watch needs no name. That of a cluster does, because a deploy of another
-        project must not replace its code.
+    @cached_property
+    def implied_app(self) -> str | None:
+        """The app of ``-a``, or else the default one, or else the only app of a watch.
+
+        The only app of a cluster needs its name, because a deploy of another project must not
+        replace its code.
         """
+        if self.app is not None:
+            return self.app
+        # An empty -a is probably an unset shell variable.
+        names = self.client.apps.all_names() if self.given.app is None and self.is_watch else []
+        return names[0] if len(names) == 1 else None
+
+    def need_app(self, argument: str | None = None) -> str:
+        """Return the app of a command's argument, or else ``implied_app``."""
         if argument == "":  # probably an unset shell variable
             raise BadUsage("The name of the app is empty.")
         if argument is not None:
             if self.given.app not in {None, argument}:
                 self.warn(f"--app has no effect here. The command names the app {argument}.")
             return argument
-        if self.app is not None:
-            return self.app
-        # An empty -a is probably an unset shell variable too.
-        names = self.client.apps.all_names() if self.given.app is None and self.is_watch else []
-        if len(names) != 1:
+        if self.implied_app is None:
             raise BadUsage("Which app? Name it with -a APP, or set CYME_APP.")
-        return names[0]
+        return self.implied_app
 
     def has_app(self, name: str) -> bool:
         """Return whether a word names an app, where the argument for the app may be left out."""

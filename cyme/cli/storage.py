@@ -23,7 +23,7 @@ def lines_of(session: CommandSession, app: str) -> Iterator[str]:
         ("used", storage.used_bytes, size),
         ("budget", storage.budget_bytes, size),
         ("copies of failed tasks", storage.failed_tasks, str),
-        ("results of queued URLs", storage.results, str),
+        ("results of queued URLs", storage.results or None, str),
         ("copies that gave way", storage.gave_way, str),
         ("the broker uses", storage.broker_used_bytes, size),
         ("the broker's limit", storage.broker_limit_bytes, size),

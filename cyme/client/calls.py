@@ -266,7 +266,7 @@ def list_of(reply: Reply) -> list[Any]:
 
 
 def _no_branch(reply: Reply, description: str) -> BadReply:
-    detail = f"{reply.url} answered with {description}. Is it the URL of a branch?"
+    detail = f"{reply.url} answered with {description}. Is it the URL of Cyme?"
     return BadReply(detail, status=reply.status, url=reply.url)
 
 

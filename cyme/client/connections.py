@@ -325,7 +325,7 @@ class _BranchConnection(HTTPConnection):
                 **self._about(),
             )
         return BadReply(
-            f"The answer of {url} to {asked} is not from a branch ({type(exc).__name__}). Check "
+            f"The answer of {url} to {asked} is not from Cyme ({type(exc).__name__}). Check "
             "the port, and whether it uses http or https.",
             **self._about(),
         )

@@ -114,7 +114,7 @@ def test_finds_a_branch_on_this_machine_and_its_token(cli, branch, tmp_path):
         assert found["urls"] == [url]
         assert found["token_from"] == str(tmp_path / "b1" / "admin.token")
         out = cli("context show").out
-        assert "the branch 'b1' runs on this machine" in out
+        assert "because  'b1' runs on this machine" in out
         assert ADMIN_TOKEN not in out
         cli("create app shop celery_app=x")  # which takes an administrator
         named = url.replace("127.0.0.1", "localhost")
@@ -245,7 +245,7 @@ def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
     monkeypatch.setattr("sys.stdin", piped(token))
     cli("login http://x:1 --token-stdin", code=2)
     assert "There is no terminal to ask on" in cli("login http://x:1", code=2).err
-    assert "Name the branch." in cli("login", code=2).err
+    assert "Name the URL or the invitation." in cli("login", code=2).err
 
 
 def test_login_keeps_the_certificates_of_the_variable(cli, monkeypatch, tmp_path):

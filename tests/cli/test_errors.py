@@ -83,7 +83,7 @@ wait branch b | 2 | does not apply to branches
 --url ftp://a get apps | 2 | is not a branch URL
 --url http://me:pw@a get apps | 2 | use token= or 'cyme login'
 context use prd | 3 | There is no context named 'prd'
-login | 2 | Name the branch.
+login | 2 | Name the URL or the invitation.
 diff -f nope.toml | 2 | cannot be read: no such file
 """
 

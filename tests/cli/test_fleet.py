@@ -51,7 +51,7 @@ def test_a_difference_is_shown_and_made_once(cli, file, branch, monkeypatch):
     assert ran.err.endswith("done: create instance shop/w1\n3 changes are made.\n")
     assert cli("diff -f fleet.toml").out == ""
     ran = cli("apply -f fleet.toml")
-    assert (ran.out, ran.err) == ("", "Nothing changes: the cluster matches the file.\n")
+    assert (ran.out, ran.err) == ("", "Nothing changes: everything matches the file.\n")
     file.write_text(FLEET.replace("= 4", "= 8"))
     assert cli("diff -f fleet.toml -o name", code=1).out == "app/shop\n"
     assert json.loads(cli("diff -f fleet.toml -o json", code=1).out) == {

@@ -69,6 +69,11 @@ def test_the_full_help_names_every_command_option_and_exit_code(cli):
     assert "-L, --local" in out
 
 
+def test_the_full_help_has_no_term_of_hosting_before_its_sections(cli):
+    of_watch, _ = cli("help --all").out.split("Let Cyme run the workers:")
+    assert [word for word in ("branch", "instance", "cluster") if word in of_watch] == []
+
+
 def test_the_help_finds_subcommands_and_corrects_a_typo(cli):
     for words in ("token create", "instances.add"):
         assert cli(f"help {words}").out == cli(f"{words} --help").out
@@ -90,7 +95,7 @@ def test_completes_commands_without_loading_them():
         "run([])\n"
         "assert not [name for name in sys.modules if name.startswith('cyme.cli.commands.')]"
     )
-    assert completions.split() == ["plain,restart", "plain,restart-all", "plain,resume"]
+    assert completions.split() == ["plain,resume", "plain,restart", "plain,restart-all"]
 
 
 def test_prints_its_version(cli):

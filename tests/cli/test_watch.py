@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 from urllib.parse import parse_qsl
 
@@ -9,6 +10,7 @@ import pytest
 
 from cyme.branch.settings.sources import load
 from cyme.cli.exits import Exit
+from cyme.client.tasks import AppTasks
 from cyme.errors import SettingsError
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.records import Broker
@@ -17,6 +19,7 @@ from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
 from cyme.values import replace
 from cyme.watching.applying.entries import NoteCause
 from cyme.watching.watch.loop import ENABLE_EVENTS_PERIOD_S
+from tests.api.branch import BRANCH_ID
 from tests.controller.house import service_of
 
 PLAIN = WorkerProfile(
@@ -382,6 +385,26 @@ def test_the_only_app_of_a_watch_needs_no_name(watching, url, cli):
     assert watching.records.app("watched").paused_queues == ("orders",)
     cli("create app other")
     assert "Which app?" in cli("resume orders", code=Exit.USAGE).err
+
+
+def test_a_task_for_the_only_app_of_a_watch_needs_no_app(watching, url, cli, monkeypatch):
+    for name in set(cli("get apps -o name").lines) - {"app/watched"}:
+        cli(f"delete {name} --yes")
+    sent = []
+    monkeypatch.setattr(AppTasks, "send", lambda _self, *call, **_options: sent.append(call[:2]))
+    monkeypatch.setattr("cyme.cli.commands.send.print_sent", lambda *_: Exit.OK)
+    for words in ("shop.pay", "shop.pay 7", "watched shop.pay 7"):
+        cli(f"send {words}")
+    assert sent == [("shop.pay", []), ("shop.pay", [7]), ("shop.pay", [7])]
+
+
+@pytest.mark.parametrize(
+    "words", ["version", "describe app watched", "get workers", "get apps", "events -o wide"]
+)
+def test_a_watch_uses_no_term_of_hosting(watching, url, cli, words):
+    out = cli(words).out.replace(BRANCH_ID, "")
+    assert out
+    assert not re.findall("branch|instance|cluster|restart", out, re.IGNORECASE)
 
 
 @pytest.mark.parametrize(

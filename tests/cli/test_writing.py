@@ -303,7 +303,7 @@ def test_the_tokens_of_the_cluster_are_listed_and_revoked_with_those_of_the_bran
     ]
     assert "stays valid" in cli("token revoke ann --branch branch1", code=Exit.NOT_FOUND).err
     for name in ("ann", "bob", "m2", "own"):
-        assert "in the whole cluster" in cli(f"token revoke {name}").err
+        assert "is revoked everywhere" in cli(f"token revoke {name}").err
     assert json.loads(cli("token list -o json").out)["items"] == []
 
 

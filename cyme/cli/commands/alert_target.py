@@ -21,8 +21,8 @@ _NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
 
 alert_target = Group(
     name="alert-target",
-    help="Choose where the cluster sends alerts: Slack, Mattermost, Teams, Discord, Google Chat, "
-    "PagerDuty, or any URL that accepts JSON. A change applies to all branches at once.",
+    help="Choose where Cyme sends alerts: Slack, Mattermost, Teams, Discord, Google Chat, "
+    "PagerDuty, or any URL that accepts JSON. A change applies at once.",
     examples="""
     cyme alert-target set ops < webhook-url.txt
     cyme alert-target test
@@ -55,7 +55,9 @@ def set_target(session: CommandSession, name: str, form: str | None) -> None:
     session.info(f"Alerts are sent to {target.origin}{kept}. Try it: cyme alert-target test {name}")
 
 
-@command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
+@command(
+    "list", "List the targets, with the deliveries of the server that answers.", group=alert_target
+)
 @LISTED
 def list_targets(session: CommandSession) -> None:
     print_rows(session, ALERT_TARGETS, rows_of(session, ALERT_TARGETS, RowFilter()), nothing=_NONE)

@@ -17,7 +17,7 @@ Print a script that completes commands, options, types and names in your shell.
   zsh    cyme completion zsh > ~/.zfunc/_cyme      with ~/.zfunc in fpath, before compinit
   fish   cyme completion fish > ~/.config/fish/completions/cyme.fish
 
-At every Tab the script asks the branch for names, and waits at most half a second.
+At every Tab the script asks Cyme for names, and waits at most half a second.
 """
 
 

@@ -20,14 +20,14 @@ from cyme.values import replace
 
 context = Group(
     name="context",
-    help="Manage contexts. A context gives a name to the URLs of a cluster's branches. Contexts "
+    help="Manage contexts. A context gives a name to the URLs of one Cyme. Contexts "
     "are stored in $XDG_CONFIG_HOME/cyme/config.toml, which only you can read.",
     examples="""
     cyme context set prod https://cyme-a:8443 https://cyme-b:8443 --app shop
     cyme login --context prod                   asks for the token
     cyme context use prod
-    cyme context show                           which branch is used, and why
-    cyme --context staging get instances        use another context once
+    cyme context show                           which URL is used, and why
+    cyme --context staging get workers          use another context once
     """,
 )
 
@@ -39,7 +39,7 @@ def list_contexts(session: CommandSession) -> None:
     print_rows(session, CONTEXTS, rows_of(session, CONTEXTS, RowFilter()), nothing=nothing)
 
 
-@command("use", "Talk to the branches of this context from now on.", group=context)
+@command("use", "Talk to the URLs of this context from now on.", group=context)
 @click.argument("name", type=CONTEXT)
 def use(session: CommandSession, name: str) -> None:
     config = read_config()
@@ -71,7 +71,7 @@ def set_context(
     given = tuple(checked_address(url).url for url in urls)
     ca = from_anywhere(ca)
     if not given and not before.urls:
-        raise BadUsage("The context needs the URL of a branch. Use: cyme context set NAME URL.")
+        raise BadUsage("The context needs a URL. Use: cyme context set NAME URL.")
     after = Context(
         urls=given or before.urls,
         # Drop the token if a URL is new, so that it is never sent to another branch.
@@ -95,13 +95,13 @@ def delete(session: CommandSession, name: str) -> None:
     session.info(f"The context {name} is deleted.")
 
 
-@command("none", "Use no context, but find a branch on this machine.", group=context)
+@command("none", "Use no context, but find Cyme on this machine.", group=context)
 def none(session: CommandSession) -> None:
     write_config(replace(read_config(), current=None))
     session.info("No context is used from now on.")
 
 
-@command("show", "Show which branch the command talks to, and why.", group=context)
+@command("show", "Show which URL the command talks to, and why.", group=context)
 @OUTPUT
 def show(session: CommandSession) -> None:
     chosen = session.chosen
@@ -114,7 +114,7 @@ def show(session: CommandSession) -> None:
         "app": session.app,
     }
     lines = {
-        "branch": ", ".join(chosen.urls) or "none",
+        "url": ", ".join(chosen.urls) or "none",
         "because": chosen.why,
         "token": f"from {chosen.token_from}" if chosen.token_from else "none",
         "trusts": chosen.ca,

@@ -161,14 +161,15 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
 @performance.LAST
 def describe(session: CommandSession, words: Sequence[str], span: str) -> None:
     kind, names = split_types(words, kinds.KINDS)
-    if not names and kind is kinds.APPS and session.app:
-        names = [session.app]
+    if not names and kind is kinds.APPS and session.implied_app:
+        names = [session.implied_app]
     if not names:
         how = " -o name" if kind in {kinds.EVENTS, kinds.AUDIT} else ""  # their tables have no ids
         raise BadUsage(f"Which {kind.singular}? 'cyme get {kind.plural}{how}' lists them.")
     if kind is kinds.WORKERS or words[0].lower() == kinds.WORKERS.plural:
         # Only a worker that Cyme did not start has a node name. An instance has more details.
-        kind = kinds.WORKERS if any("@" in name for name in names) else kinds.INSTANCES
+        is_node = any("@" in name for name in names) or session.is_lone_watch
+        kind = kinds.WORKERS if is_node else kinds.INSTANCES
     try:
         print_details(session, kind, names)
     except NotFound:
@@ -226,6 +227,8 @@ def _described(
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(AnyRow(row).app)))
     below = (*_SHOWN_BELOW.get(kind, ()), "links")
+    if "branch" in shown and session.is_lone_watch:
+        del shown["branch"]
     yield from _members(session, {**first, **shown}, leave_out={kind.key, *below})
     yield from _links(row.get("links") or {})
     yield from _sections(session, kind, row)

@@ -24,14 +24,14 @@ _LIMIT = 100
     cyme events                                 the last hundred
     cyme events -f                              and those to come, until Ctrl-C
     cyme events -f --tasks -a shop              Celery's task events too
-    cyme events -k 'instance.*' --since 10m
-    cyme events -i w1 --limit 20 -o json
+    cyme events -k 'alert.*' --since 10m
+    cyme events --limit 20 -o json
     """,
 )
 @FOLLOW
 @option(
     "-k, --kind KINDS",
-    "Show only these kinds, separated by commas; instance.* matches all kinds with that prefix.",
+    "Show only these kinds, separated by commas; alert.* matches all kinds with that prefix.",
 )
 @option(
     "-i, --instance NAMES",

@@ -71,7 +71,7 @@ def diff(session: CommandSession, file: str, env_file: Sequence[str], prune: str
 
 @command(
     "apply",
-    "Make the cluster match a fleet file. The command first shows the changes and which workers "
+    "Make the apps match a fleet file. The command first shows the changes and which workers "
     "restart. Applying the same file again changes nothing. If a change fails, the command "
     "reports which changes were made and which were not. With --rolling it waits for the release "
     "of each app, and restarts instances whose own parameters changed a few at a time. If a "
@@ -104,7 +104,7 @@ def apply(
     if not plan:
         if not form_of(session).is_table:
             _show(session, plan)
-        session.info("Nothing changes: the cluster matches the file.")
+        session.info("Nothing changes: everything matches the file.")
         return Exit.OK
     is_rolling = rolling or session.given.at_a_time is not None
     if is_rolling:

@@ -16,8 +16,8 @@ _POSITION = """\
 options before it.
 """
 _WHERE = """\
-The command talks to the branch that --url or CYME_URL names, or else to the current context, or
-else to a branch of yours on this machine. 'cyme context show' shows which branch that is, and why.
+The command talks to the Cyme that --url or CYME_URL names, or else to the current context, or
+else to one of yours on this machine. 'cyme context show' shows which one that is, and why.
 """
 
 

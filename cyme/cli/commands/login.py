@@ -101,12 +101,12 @@ def _store_token(
     name = session.given.context or usual
     before = config.contexts.get(name, Context())
     if not url and not before.urls:
-        raise BadUsage("Name the branch. Use: cyme login URL, or cyme login TOKEN.")
+        raise BadUsage("Name the URL or the invitation. Use: cyme login URL, or cyme login TOKEN.")
     address = checked_address(url or before.urls[0])
     if not address.is_secure and address.host not in LOOPBACK:
         session.warn(
             f"The connection to {address.url} is not encrypted: anyone in between can read the "
-            "token and use it. Use https if the branch serves TLS."
+            "token and use it. Use https if Cyme serves TLS."
         )
     after = replace(before, urls=(address.url,) if url else before.urls)
     if ca or not (before.server_name and address.url in before.urls):
@@ -120,8 +120,8 @@ def _store_token(
         tokens = {address.url: token}
         connections = Connections([address], tokens, ca=after.ca, server_name=after.server_name)
         with Client(transport=connections, timeout_s=session.timeout_s) as client:
-            branch = client.cluster()
-        session.info(f"The branch {branch.branch} accepts the token.")
+            client.cluster()
+        session.info(f"{address.url} accepts the token.")
     write_config(config.with_context(name, replace(after, token=token), use=True))
     session.info(f"It is stored in the context {name}, which is now the current context.")
 

@@ -53,9 +53,11 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
 
 @command(
     "send",
-    "Send a task of an app's application, and print its id. An argument is read as JSON if it is "
-    "valid JSON, else as a string. The application determines the route, serializer and priority.",
+    "Send a task, and print its id. Under a watch with one app, APP may be left out. An argument "
+    "is read as JSON if it is valid JSON, else as a string. The application determines the route, "
+    "serializer and priority.",
     """
+    cyme send shop.tasks.charge 42 EUR          under a watch
     cyme send shop shop.tasks.charge 42 EUR
     cyme send shop shop.tasks.charge '[1, 2]' -k note="for George" --wait
     cyme send shop shop.tasks.remind --queue slow --countdown 600
@@ -78,10 +80,10 @@ def send(
     kwarg: Sequence[str],
     **options: Any,
 ) -> int:
-    if args and (not session.app or session.has_app(first)):
+    if args and (not session.implied_app or session.has_app(first)):
         app_name = session.need_app(first)
         (name, *args) = args
-    elif session.app in {None, first}:
+    elif session.implied_app in {None, first}:
         raise BadUsage("Name an app and a task. Use: cyme send APP TASK.")
     else:
         app_name = session.need_app()

@@ -19,9 +19,9 @@ from cyme.models.access import FIRST_ADMIN, STORE_LACKS_REVOCATION, THE_STORE
 
 token = Group(
     name="token",
-    help="Create, list and revoke the tokens of the cluster. A viewer may read, support also the "
-    "arguments and results of tasks. An operator may also create and change what runs, an "
-    "administrator may also choose the code that runs.",
+    help="Create, list and revoke tokens. A viewer may read, support also the arguments and "
+    "results of tasks. An operator may also create and change what runs, an administrator may "
+    "also choose the code that runs.",
     examples="""
     cyme token create prometheus --role viewer > cyme.token
     cyme token create contractor --expires 30d
@@ -34,8 +34,8 @@ token = Group(
 
 @command(
     "create",
-    "Create a token and print it. The token is shown only this once. It works on "
-    "all branches. With -a it is for that app alone; a default app does not count.",
+    "Create a token and print it. The token is shown only this once. With -a it is for that app "
+    "alone; a default app does not count.",
     group=token,
 )
 @click.argument("name")
@@ -53,7 +53,7 @@ def create(session: CommandSession, name: str, *, role: str, expires: float | No
     session.check_app()
     app = session.given.app  # a default app of the context does not count
     made = session.client.cluster_tokens.create(name, role, expires_s=expires, app=app)
-    whose = f"the app {app}" if app else "the cluster"
+    whose = f"the app {app}" if app else "all apps"
     session.info(f"This is the token {made.name!r} of {whose}, with the role {made.role}.")
     if environment.is_terminal(sys.stdout):
         session.info("Keep it: it is not shown again.")
@@ -126,7 +126,7 @@ def _revoke_everywhere(
     access = session.client.cluster_tokens.access()
     made = sorted({each.name for each in session.client.cluster_tokens.access(made_by=name).tokens})
     also = f", and what it has made ({', '.join(made)})" if made and cascade else ""
-    session.confirm(f"Revoke the token {name} of all branches{also}", 1)
+    session.confirm(f"Revoke the token {name}{also}", 1)
     if made and not (cascade or session.given.yes) and environment.may_ask():
         cascade = click.confirm(f"{name} has made {', '.join(made)}. Revoke those too?", err=True)
     done = session.client.cluster_tokens.revoke(name, force=force, cascade=cascade)
@@ -136,7 +136,7 @@ def _revoke_everywhere(
             "token list'. If a branch that is down has one, that token ends when it returns.",
             Exit.NOT_FOUND,
         )
-    where = "on the branches that answer" if done.unconfirmed else "in the whole cluster"
+    where = "on the branches that answer" if done.unconfirmed else "everywhere"
     session.info(f"The token {name} is revoked {where}.")
     if ended := done.also_revoked:
         session.info(f"So are the tokens that it has made: {', '.join(ended)}.")

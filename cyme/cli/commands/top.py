@@ -14,8 +14,8 @@ from cyme.cli.session import CommandSession
 
 @command(
     "top",
-    "Watch branches, instances and queues: processor, memory, pool slots, depths and rates. "
-    "Without a terminal, the command prints them once.",
+    "Show the queues with their depths and rates, live. Workers that Cyme runs are shown too, with "
+    "their processor time, memory and slots. Without a terminal, the command prints all that once.",
     """
     cyme top                                    live: q quits, ? lists the keys
     cyme top -a shop --sort memory
@@ -32,7 +32,7 @@ from cyme.cli.session import CommandSession
 )
 @option(
     "-s, --sort",
-    "Sort instances by this field.",
+    "Sort the workers that Cyme runs by this field.",
     type=click.Choice(list(SORTS)),
     default="cpu",
     show_default=True,

@@ -1,4 +1,4 @@
-"""``cyme version``: the versions of this program and of the connected branch."""
+"""``cyme version``: the versions of this program and of the watch or branch that it talks to."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from cyme.cli.reading.cluster import here
 from cyme.cli.session import CommandSession
 
 
-@command("version", "Show the versions of this program and of the branch that it talks to.")
-@option("--client", "Do not ask a branch.", name="client_only")
+@command("version", "Show the versions of this program and of the Cyme that it talks to.")
+@option("--client", "Show only the version of this program.", name="client_only")
 @OUTPUT
 def version(session: CommandSession, client_only: bool) -> None:
     own = build_version()
@@ -22,7 +22,8 @@ def version(session: CommandSession, client_only: bool) -> None:
     if not client_only:
         branch = session.client.branch(here(session))
         of_branch = {"id": branch.id, "version": branch.version, "url": branch.url}
-        lines.append(f"branch {branch.id} {branch.version} at {session.url}")
+        server = "watch" if session.is_lone_watch else f"branch {branch.id}"
+        lines.append(f"{server} {branch.version} at {session.url}")
     print_result(
         session, {"client": {"version": own, "python": python}, "branch": of_branch}, lines
     )

@@ -43,7 +43,7 @@ _FLEET_FILE = click.Path(readable=False)
     "--worker-command, the application in the current directory names the broker, its options and "
     "the serializers. Without them and BROKER_URL it reads CYME_BROKER or CELERY_BROKER_URL, which "
     "keeps a password out of the shell's history. -a or CYME_APP names the workers' app, which is "
-    "otherwise 'watched'. Options after -- go to cyme-branch.",
+    "otherwise 'watched'. Further settings, such as --require-token, go after --.",
     """
     cyme watch redis://localhost:6379/0
     cyme watch -A shop.celery

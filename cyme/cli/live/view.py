@@ -104,8 +104,9 @@ SORTS: Mapping[str, tuple[str, Callable[[MeasuredInstance], object], bool]] = {
     "slots": ("u", lambda it: it.busy, True),
 }
 
+_KEYS = "q end   space pause   up, down, PgUp, PgDn scroll"
 HELP = (
-    "q end   space pause   up, down, PgUp, PgDn scroll   i turn the order",
+    f"{_KEYS}   i turn the order",
     "sort by   " + "   ".join(f"{key} {name}" for name, (key, _, _) in SORTS.items()),
 )
 
@@ -221,7 +222,7 @@ class _Page:
             second = rates.removesuffix("; ")
         lines = [self._line(first, Paint.BUSY if note else Paint.BOLD), self._line(second)]
         if view.shows_help:
-            lines += map(self._line, HELP)
+            lines += map(self._line, [_KEYS] if shown.is_lone_watch else HELP)
         troubles = [
             *_first([_alert_text(alert) for alert in shown.alerts], "cyme get alerts"),
             *([] if self._is_wide else _first(_lame(shown), "cyme status")),

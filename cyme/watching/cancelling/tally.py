@@ -154,9 +154,9 @@ def caveats(
     # With a lasting id, a worker also recognizes the tasks that it has not listed.
     needs_list = request.lasting_id is None and request.includes_queues
     if not reads_stored_ids and holdings is None:
-        yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
+        yield shortfall(f"The worker {node} does not answer, and may run the tasks.")
     elif not reads_stored_ids:
-        yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
+        yield remark(f"The worker {node} discards cancelled tasks until it is restarted.")
     if holdings is not None and holdings.why_not_current:
         yield remark(f"In the worker {node}, {described('cancel', holdings.why_not_current)}.")
     if holdings is not None and not holdings.is_current:

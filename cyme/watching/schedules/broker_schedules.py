@@ -232,7 +232,7 @@ class BrokerSchedules:
         if not was_holder:
             self.journal.record(
                 "schedules.taken",
-                f"this branch sends the scheduled runs on {self.broker.masked_url}",
+                f"Cyme sends the scheduled runs on {self.broker.masked_url}",
             )
         self._sender = RunSender(self.lease, moments, self.parts, was_holder=was_holder)
         try:

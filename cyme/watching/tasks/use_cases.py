@@ -383,8 +383,7 @@ class TaskReports(UseCases):
             "task",
             uuid,
             "Cyme knows a task only from worker events, and only for a limited time. "
-            "'cyme get tasks' names the periods that the history lacks. The "
-            "result of a queued URL is at /<app>/query/<uuid>/result/.",
+            "'cyme get tasks' names the periods that the history lacks.",
         )
 
     def snapshot(self, uuid: str) -> TaskSnapshot | None:

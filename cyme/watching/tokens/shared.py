@@ -60,7 +60,7 @@ _USES: Final = {
     Purpose.LOGIN: "an invitation, for 'cyme login'",
     Purpose.JOIN: "a join token, for 'cyme-branch join'",
 }
-_ASK: Final = "Ask an administrator of the cluster for a new one."
+_ASK: Final = "Ask an administrator for a new one."
 
 
 class TokenList(Struct, frozen=True):
@@ -158,9 +158,7 @@ class SharedTokens:
         token, is_revoked = self._by_digest.get(hash_in(digest), (None, False))
         if token is None:
             self.check_caught_up()
-            raise NotAuthenticated(
-                f"The {noun} is unknown to this cluster. Check that it was copied whole. {_ASK}"
-            )
+            raise NotAuthenticated(f"The {noun} is unknown. Check that it was copied whole. {_ASK}")
         if token.purpose is not purpose:
             raise NotAuthenticated(f"This is {_USES[token.purpose]}. Use {_USES[purpose]}.")
         now = self._clock.wall()

@@ -221,12 +221,12 @@ class ClusterTokens(UseCases):
         role = token.full_role.label
         end = token.expires_at
         life = "" if end is None else f" for {duration_text(round(end - token.created_at, 3))}"
-        whose = f"the app {token.app}" if token.app else "the cluster"
+        whose = f"the app {token.app}" if token.app else "all apps"
         action = f"{token.purpose} token {name!r} of {whose} with the role {role} created{life}"
         self._writes.record("token.created", caller, action, name=name, role=role)
 
     def _record_revocation(self, name: str, caller: Caller) -> None:
-        action = f"token {name!r} of the cluster revoked"
+        action = f"token {name!r} revoked"
         self._writes.record("token.revoked", caller, action, name=name)
 
     def _take_pending(self) -> None:

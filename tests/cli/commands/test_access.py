@@ -52,7 +52,7 @@ def test_an_invitation_replaces_only_an_earlier_one_of_its_cluster(
 
 
 def test_the_context_is_shown_without_lines_for_what_it_lacks(cli):
-    assert [line.split()[0] for line in cli("context show").lines] == ["branch", "because", "token"]
+    assert [line.split()[0] for line in cli("context show").lines] == ["url", "because", "token"]
 
 
 def test_a_dry_run_of_a_rotation_changes_no_secret(cli, answer):

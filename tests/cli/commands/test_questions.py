@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("still_branch")
          (Instance, "end_earlier_workers")),
         ("restart-all", "Restart 2 instances of the branch branch1 at once",
          (Instances, "restart")),
-        ("token revoke ci", "Revoke the token ci of all branches", (ClusterTokens, "revoke")),
+        ("token revoke ci", "Revoke the token ci", (ClusterTokens, "revoke")),
         ("token revoke admin", "Revoke the token admin of the branch branch1", (Tokens, "revoke")),
     ],
 )  # fmt: skip

@@ -17,7 +17,7 @@ REFUSED = """
 adopt a@web b@web --name w | --name names one instance
 backup - | so it needs a file
 cluster-address cyme.test --unset | Give an address or --unset, not both.
-context set new | The context needs the URL of a branch.
+context set new | The context needs a URL.
 control w@box pool_grow 2 | '2' is not a parameter such as queue=mails.
 delete consumer w1 | Use: cyme delete consumer INSTANCE QUEUE.
 deploy shop blog | 'blog' is not a parameter

@@ -45,6 +45,27 @@ def test_an_optional_column_is_left_out_where_it_says_nothing(texts, options, is
     assert (short.split()[1] != "it") == is_shown
 
 
+def test_an_optional_column_gives_way_to_a_main_text():
+    name, number, reason = COLUMNS
+    columns = [name, number._replace(optional=True), reason._replace(main=True)]
+    assert list(table_lines(columns, ROWS, width=55))[2] == (
+        "a-much-longer-name  a long reason that goes on and on"
+    )
+
+
+def test_an_error_moves_below_its_row_only_where_room_is_lacking():
+    columns = [*COLUMNS[:-1], COLUMNS[-1]._replace(below=True)]
+    rows = [{**ROWS[0], "reason": ""}, ROWS[1]]
+    assert list(table_lines(columns, rows, width=44)) == [
+        "NAME                   N",
+        "short                  1",
+        "a-much-longer-name  1000",
+        "    a long reason that goes on and on",
+    ]
+    for width in (80, None):
+        assert list(table_lines(columns, rows, width=width)) == list(table_lines(COLUMNS, rows))
+
+
 @pytest.mark.parametrize("width", [80, 50, 40, 30, 24, 20])
 def test_fits_into_the_terminal(width):
     lines = list(table_lines(COLUMNS, ROWS, width=width))

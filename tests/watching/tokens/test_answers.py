@@ -29,10 +29,10 @@ def test_the_log_has_the_reach_and_the_life_of_each_token(house, tokens):
     issue(house, "ci", life_s=45, app="shop", by="ann")
     tokens.revoke_with_made("ann")
     assert [each.reason for each in house.journal.recent(9)] == [
-        "access token 'ann' of the cluster with the role operator created by anna",
+        "access token 'ann' of all apps with the role operator created by anna",
         "access token 'ci' of the app shop with the role operator created for 45s by ann",
-        "token 'ann' of the cluster revoked by anna",
-        "token 'ci' of the cluster revoked by anna",
+        "token 'ann' revoked by anna",
+        "token 'ci' revoked by anna",
     ]
 
 
