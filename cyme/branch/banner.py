@@ -195,7 +195,7 @@ def banner(facts: BranchFacts, fate: str, columns: int) -> str:
             textwrap.fill(
                 warning,
                 max(columns, _COLUMNS_MIN),
-                initial_indent=f"  {'mind:':{_LABEL_COLUMNS}}",
+                initial_indent=f"  {'note:':{_LABEL_COLUMNS}}",
                 subsequent_indent=" " * (_LABEL_COLUMNS + 2),
                 break_long_words=False,
                 break_on_hyphens=False,

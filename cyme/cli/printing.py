@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cyme.base.text.words import did_you_mean
+from cyme.base.text.words import counted, did_you_mean
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.clean import harmless, json_safe, one_line
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 #: These have a line for each item of a list.
 EXPORTS = ("csv", "jsonl")
 FORMS = ("table", "wide", "json", "yaml", "name", "jsonpath", *EXPORTS)
-
-PERIODS_SHOWN_MAX = 3
 
 
 class Form(NamedTuple):
@@ -114,12 +112,16 @@ def shown_columns(
 
 
 def warn_of_periods(session: CommandSession, periods: Sequence[MissingPeriodInfo]) -> None:
-    for each in periods[-PERIODS_SHOWN_MAX:]:
-        since = date_time(each.since)
-        until = date_time(each.until)
-        session.warn(f"The time from {since} to {until} may be missing: {each.detail}.")
-    if len(periods) > PERIODS_SHOWN_MAX:
-        session.warn(f"These are the latest of {len(periods)} such periods; -o yaml lists all.")
+    """Name the latest missing period and the number of the others, in one line."""
+    if not periods:
+        return
+    *earlier, last = periods
+    since = date_time(last.since)
+    until = date_time(last.until)
+    text = f"The time from {since} to {until} may be missing: {last.detail}."
+    if earlier:
+        text += f" So may {counted(len(earlier), 'earlier period')}; -o yaml lists all."
+    session.warn(text)
 
 
 def table(

@@ -24,7 +24,7 @@ def test_it_shows_what_runs_where_and_how_to_go_on_and_fits_the_terminal():
     for words in (
         "branch 'branch1' is ready (process 4711)",
         f"  HTTP         {URL}\n",
-        "  mind:        the embedded broker is not for production",
+        "  note:        the embedded broker is not for production",
         "  cyme create instance -a foo --wait ",
         f"  curl -X PUT {URL}/foo/instances/ ",
         "Ctrl-C stops the branch; its workers keep running.",

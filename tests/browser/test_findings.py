@@ -83,7 +83,7 @@ def test_a_finding_is_muted_on_the_overview_and_unmuted_among_the_alerts(
 
     page.evaluate(GO, "/admin/alerts")
     mutes = page.get_by_role("region", name="Mutes")
-    expect(mutes).to_contain_text("no-consumer orders of shop")
+    expect(mutes).to_contain_text("no-consumer orders of the app shop")
     assert barriers(page, axe) == []
     press(mutes, "Unmute")
     expect(mutes).to_contain_text("Nothing is muted.")

@@ -48,7 +48,7 @@ class Reason(StrEnum):
 
 
 _DETAILS: Final[dict[str, str]] = {
-    Reason.NOT_RECORDED: "Cyme was not connected to the broker, or the only copy was lost",
+    Reason.NOT_RECORDED: "Cyme has no record, usually because it was not connected to the broker",
     Reason.BRANCH_AWAY: "a branch that may have this part does not answer",
     Reason.MACHINE_LOST: "a branch failed, and its machine may not have sent its last entries",
     Reason.SIZE_LIMIT: "the oldest entries were removed to stay within the size limit",

@@ -46,7 +46,7 @@ LISTEN_S: Final = timer_s(3.0)
 WRITE_TIMEOUT_S: Final = 10.0
 LOG_PERIOD_S: Final = 600.0
 
-_CALLER: Final = Caller(Role.ADMIN, "--watch")
+_CALLER: Final = Caller(Role.ADMIN, "the watch")
 
 
 class Watching(UseCases):

@@ -217,7 +217,7 @@ class AlertsScreen {
 
 function muteRow(/** @type {Schema.MuteReply} */ mute, unmute) {
   const { cause, subject, app } = mute;
-  const name = h("p", {}, badge(cause), " ", h("strong", {}, subject || "every subject"), app && ` of ${app}`);
+  const name = h("p", {}, badge(cause), " ", h("strong", {}, subject || "every subject"), app && ` of the app ${app}`);
   return h("li", {}, h("div", { class: "split-text" }, name, muteNote(mute)), unmute);
 }
 
@@ -231,7 +231,14 @@ function alertRow(
     h(
       "div",
       { class: "split-text" },
-      h("p", {}, badge(kind, holds && !isMuted ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
+      h(
+        "p",
+        {},
+        badge(kind, holds && !isMuted ? "bad" : "idle"),
+        " ",
+        h("strong", {}, subject),
+        app && ` of the app ${app}`,
+      ),
       h("p", { class: "quiet" }, reason, !holds && " (the cause is gone, and the alert resolves shortly)"),
     ),
     h("span", { class: "quiet" }, time(since)),

@@ -249,7 +249,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       () =>
         limited.waiting
           ? `${count(limited.waiting)} of them for a limit${limited.sum((each) => each.paused) ? " or a pause" : ""}`
-          : `in ${plural(queued().length, "queue")}`,
+          : `in ${plural(queued().filter(Boolean).length || queued().length, "queue")}`,
     ),
     tile(
       "Worker memory",

@@ -30,7 +30,9 @@ DELAY_S_MIN: Final = 1.0
 def never_due(facts: ReviewFacts) -> Iterator[Statement]:
     for app, entries in facts.beats.items():
         if entries is None:
-            yield Doubt(f"Cyme has not read the beat_schedule of {app}; 'cyme watch -A' reads it")
+            yield Doubt(
+                f"Cyme has not read the beat_schedule of the app {app}; 'cyme watch -A' reads it"
+            )
             continue
         yield Fine()
         accounts = {each.name: each.account for each in facts.tasks if each.app == app}

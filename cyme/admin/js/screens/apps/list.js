@@ -54,7 +54,7 @@ export async function mount(root, /** @type {Context} */ context) {
         card: "wide",
         class: "running-cell",
         watch: workers,
-        render: (row) => (live.workers.get() ? link(workers(row), href("workers", { app: row.name })) : NOTHING),
+        render: (row) => (live.workers.get() ? link(workers(row), href("workers", { app: row.name })) : "…"),
       },
       ...(live.supervises() ? [instances] : []),
       figureColumn("queues", "Queues", queues, count, {
@@ -122,7 +122,7 @@ export async function mount(root, /** @type {Context} */ context) {
       title: "Apps",
       lead: live.supervises()
         ? "An app is a Celery application with the default settings of its instances."
-        : "A worker belongs to the app that its CYME_APP names.",
+        : "An app is a Celery application with its workers, queues and schedules.",
       actions: [button("Create app", { kind: "primary", icon: "plus", run: create, ...guarded(session) })],
     }),
     h("div", { class: "toolbar" }, search, counter.node),

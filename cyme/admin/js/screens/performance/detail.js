@@ -169,7 +169,7 @@ function measureTile(/** @type {NamePerformance} */ reply, measure) {
   const lately = rise && h("strong", { class: "warn" }, `lately ${words(rise.after)} a run`);
   const coverage = figures.samples < reply.runs && `known for ${count(figures.samples)} of the runs`;
   if (measure === "wait_s" && reply.partial_waits) {
-    const lacking = `${plural(reply.partial_waits, "run")} without the queue`;
+    const lacking = `time in the queue unknown for ${plural(reply.partial_waits, "run")}`;
     return tile(label, `≥ ${words(figures.median)}`, ["median", lacking, coverage]);
   }
   return measure === "kept_bytes"

@@ -158,6 +158,8 @@ class Ranking {
     const most = Math.max(0, ...names.map((row) => amount(row) ?? 0));
     const partOf = (/** @type {RankedRow} */ row) => (most && amount(row) ? amount(row) / most : null);
     this.ranking.dataset.by = by;
+    // Plain workers measure none of these, so the names get their room.
+    this.ranking.dataset.measured = String(names.some((row) => row.cpu_s || row.peak_bytes || row.kept_bytes));
     this.table.setRows(names.map((row, index) => ({ ...row, rank: index + 1, part: partOf(row) })));
     this.table.filter(isWanted);
     this.table.retell();

@@ -282,7 +282,7 @@ class QueueScreen {
       screenHead({
         title: this.name,
         back: back(context),
-        lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
+        lead: h("span", {}, "A queue of the app ", link(this.app, context.href("apps", this.app))),
         actions: [
           this.check,
           this.isSupervised && button("Change", { icon: "edit", run: () => this.#change(), ...guard }),
