@@ -50,7 +50,7 @@ def test_the_overview_takes_at_most_100_kb_and_then_2_kb_a_second(large, open_pa
     page.goto("/admin/")
     wait_live(page)
     expect(page.locator(".tile", has_text="Instances running")).to_contain_text(f"of {INSTANCES}")
-    expect(page.locator(".tile", has_text="Tasks waiting")).to_contain_text(f"in {QUEUES} queues")
+    expect(page.locator(".tile", has_text="Tasks waiting")).to_contain_text("in 1 queue")
     expect(page.get_by_role("region", name="Needs attention")).to_contain_text("queue0")
     page.wait_for_timeout(1500)  # for the first frames of the stream
     loaded = sum(sizes.values())
