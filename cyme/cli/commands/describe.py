@@ -226,10 +226,10 @@ def _described(
     advice = _advice(kind, row)
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(AnyRow(row).app)))
-    below = (*_SHOWN_BELOW.get(kind, ()), "links")
+    left_out = {kind.key, *_SHOWN_BELOW.get(kind, ()), "links"}
     if "branch" in shown and session.is_lone_watch:
-        del shown["branch"]
-    yield from _members(session, {**first, **shown}, leave_out={kind.key, *below})
+        left_out.add("branch")
+    yield from _members(session, {**first, **shown}, leave_out=left_out)
     yield from _links(row.get("links") or {})
     yield from _sections(session, kind, row)
 
