@@ -83,8 +83,8 @@ export async function mount(root, /** @type {Context} */ context) {
     reviewLine(context),
     regressions(context),
     missing.node,
-    missingCounts(context, COUNTED_S),
     figures.node,
+    missingCounts(context, COUNTED_S),
     workers?.node,
     chart.node,
     h("div", { class: "columns" }, h("div", { class: "stack" }, bar.node, deepest.node), latest.node),
@@ -249,7 +249,7 @@ function tiles(/** @type {Context} */ context, /** @type {ReturnType<typeof limi
       () =>
         limited.waiting
           ? `${count(limited.waiting)} of them for a limit${limited.sum((each) => each.paused) ? " or a pause" : ""}`
-          : `in ${plural(queued().length, "queue")}`,
+          : `in ${plural(queued().filter(Boolean).length || queued().length, "queue")}`,
     ),
     tile(
       "Worker memory",
