@@ -97,7 +97,8 @@ def test_a_line_searches_no_arguments_unless_its_user_asks_for_that(
 def test_a_number_matches_no_worker_although_no_arguments_are_recorded(cli, branch, failed):
     event = TaskEvent(TaskEventKind.FAILED, "d", "w-42@pod", WALL_S, name="shop.add")
     branch.send_task_events("foo", event)
-    assert "1 failed task matches" in cli("retry -q 42 --no-arguments --dry-run").err
+    assert "1 failed task matches" in cli("retry -q w-42 --no-arguments --dry-run").err
+    assert "0 failed tasks match" in cli("retry -q 42 --no-arguments --dry-run").err
     assert "0 failed tasks match" in cli("retry -q 42 --arguments --dry-run").err
 
 

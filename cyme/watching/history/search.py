@@ -30,13 +30,11 @@ from cyme.watching.history.columns import (
 )
 from cyme.watching.history.connections import limit_time, reading
 from cyme.watching.history.text_conditions import (
+    HAS_SHADOW,
     ID_FITS,
-    LIKE,
-    NAMES_FIT,
+    LABELS_FIT,
     PUBLIC_FITS,
     SHADOW_FITS,
-    WORKERS_FIT,
-    WORKERS_HAVE_NUMBER,
     texts_fit,
     values_of,
 )
@@ -47,12 +45,11 @@ from cyme.watching.listing.filters import (
     TaskFilter,
     bounds_of,
     is_in_texts,
-    is_number_in_arguments,
     is_on_worker,
 )
 from cyme.watching.listing.merging import Matches
 from cyme.watching.listing.positions import ID_BITS, moment_at
-from cyme.watching.values.matching import has_part
+from cyme.watching.values.matching import has_part, has_text
 
 #: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
 #: because it is slower.
@@ -190,7 +187,8 @@ class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
         db.create_function("is_in_texts", 5, partial(is_in_texts, wanted))
-        db.create_function("is_on_worker", 3, is_on_worker, deterministic=True)
+        db.create_function("is_on_worker", 2, partial(is_on_worker, wanted))
+        db.create_function("has_text", 2, has_text, deterministic=True)
         db.create_function("has_part", 2, has_part, deterministic=True)
         self._wanted = wanted
         self._limit = limit
@@ -230,15 +228,12 @@ class _Search:
         self._is_related = bool(related)
         #: All conditions but the text and the time.
         self._chosen = " AND ".join([*related, *has_labels]) or "true"
-        workers_fit = WORKERS_HAVE_NUMBER if self._values["is_number"] else WORKERS_FIT
-        has_no_worker = is_number_in_arguments(wanted)
-        self._labels_fit = f"({NAMES_FIT} OR {'false' if has_no_worker else workers_fit})"
         self._texts_fit = texts_fit(wanted) if wanted.in_arguments else PUBLIC_FITS
 
     def conditions(self) -> tuple[str, dict[str, object]]:
         if not self._wanted.text:
             return self._chosen, self._values
-        fits = f"{self._labels_fit} OR {ID_FITS} OR shadow {LIKE} OR {self._texts_fit}"
+        fits = f"{LABELS_FIT} OR {ID_FITS} OR {HAS_SHADOW} OR {self._texts_fit}"
         if self._wanted.is_wide and self._wanted.in_arguments:
             fits += f" OR {PUBLIC_FITS}"
         return f"{self._chosen} AND ({fits})", self._values
@@ -247,7 +242,7 @@ class _Search:
         """Return the newest tasks that match by their labels or their ids."""
         fits = self._chosen
         if self._wanted.text:
-            fits += f" AND ({self._labels_fit} OR {ID_FITS})"
+            fits += f" AND ({LABELS_FIT} OR {ID_FITS})"
         if self._is_related or (self._chosen == "true" and not self._wanted.text):
             return self._newest(fits, self._from, self._until)
         table, is_scanned = _NO_SUCCESSES if self._is_by_state else _ALL
@@ -381,7 +376,7 @@ class _Search:
     def _by_indexes(self, until: int, limit: int) -> list[int]:
         """Return the newest tasks before a position that match by their labels or their ids."""
         bounds: dict[str, object] = {"first": self._from, "until": until}
-        fits = self._labels_fit if self._wanted.text else "true"
+        fits = LABELS_FIT if self._wanted.text else "true"
         # SQLite leaves the tasks of a set of labels at the first one that is too old for the limit.
         positions = self._positions_of(
             f"SELECT position {_FROM_LABELS} WHERE {self._has_labels} AND {fits}"

@@ -18,9 +18,17 @@ from cyme.watching.listing.filters import (
 from cyme.watching.values.matching import is_simple_text, key_and_value
 
 LIKE: Final = "LIKE :text ESCAPE '\\'"
-NAMES_FIT: Final = f"name {LIKE} OR queue {LIKE}"
-WORKERS_FIT: Final = f"(worker {LIKE} OR labels.release {LIKE})"
-WORKERS_HAVE_NUMBER: Final = f"({WORKERS_FIT} AND is_on_worker(:plain, worker, labels.release))"
+
+_NAME_FITS: Final = (
+    f"({{0}} {LIKE} AND (NOT :must_be_whole OR has_text(:plain, ifnull({{0}}, ''))))"
+)
+HAS_SHADOW: Final = _NAME_FITS.format("shadow")
+LABELS_FIT: Final = f"""(
+    {_NAME_FITS.format("name")} OR {_NAME_FITS.format("queue")} OR (
+        (worker {LIKE} OR labels.release {LIKE})
+        AND (NOT (:is_number OR :must_be_whole) OR is_on_worker(worker, labels.release))
+    )
+)"""
 
 #: LIKE filters the rows first, because the exact tests are slow.
 _LOOSE: Final = "LIKE :loose ESCAPE '\\'"
@@ -30,12 +38,13 @@ _TEXTS_MAY_FIT: Final = " OR ".join(
 )
 _MAY_FIT: Final = f"args {_LOOSE} OR kwargs {_LOOSE} OR result {_LOOSE} OR {_TEXTS_MAY_FIT}"
 
-#: A search without arguments finds any part of an exception or a URL, so it needs no words.
+#: A list finds any part of an exception or a URL, so this condition uses no index of words.
 _TEXTS_FIT: Final = f"""
-SELECT id FROM texts WHERE text {_LOOSE} AND (
-    (:text = :loose AND (NOT :is_number OR lower(' ' || text || ' ') GLOB :sure))
-    OR has_part(:plain, text)
-)
+SELECT id FROM texts WHERE text {_LOOSE} AND CASE
+    WHEN :must_be_whole THEN has_text(:plain, text)
+    WHEN :text = :loose AND (NOT :is_number OR lower(' ' || text || ' ') GLOB :sure) THEN true
+    ELSE has_part(:plain, text)
+END
 """
 PUBLIC_FITS: Final = f"""position IN (
     SELECT position FROM tasks WHERE exception IN ({_TEXTS_FIT})
@@ -51,7 +60,7 @@ _UUID_DIGITS: Final = 32
 #: A shadow name may differ for each task, so it is no label.
 SHADOW_FITS: Final = f"""position IN (
     SELECT position FROM tasks INDEXED BY tasks_by_shadow
-    WHERE shadow IS NOT NULL AND shadow {LIKE}
+    WHERE shadow IS NOT NULL AND {HAS_SHADOW}
 )"""
 
 #: SQL decides where it can, because each call of Python waits for its global lock. SQLite knows the
@@ -100,8 +109,11 @@ def values_of(wanted: TaskFilter) -> dict[str, object]:
     loose = "".join(each if each.isascii() else "_" for each in escaped)
     loose = loose.replace("'", "%'")
     is_number = text.isdecimal()
+    is_mere_word = is_simple_text(text) and not (text[:1].isdecimal() or text[-1:].isdecimal())
     return {
         "is_number": is_number,
+        # For a mere word, ``has_text`` finds the same as LIKE, which is quicker.
+        "must_be_whole": not (wanted.is_wide or is_mere_word),
         "sure": f"*{_NO_DIGIT}{text}{_NO_DIGIT}*" if is_number else _glob(text),
         "text": f"%{_escaped(text)}%",
         "loose": f"%{loose}%",

@@ -225,9 +225,10 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
 
 def _contains(wanted: TaskFilter, task: SeenTask | TaskSnapshot) -> bool:
     text = (wanted.text or "").lower()
-    if any(text in each.lower() for each in (task.name, task.shadow, task.queue) if each):
+    names = (each for each in (task.name, task.shadow, task.queue) if each)
+    if any(text in each.lower() if wanted.is_wide else has_text(text, each) for each in names):
         return True
-    if not is_number_in_arguments(wanted) and is_on_worker(text, task.worker, task.release):
+    if is_on_worker(wanted, task.worker, task.release):
         return True
     return _is_in_id(wanted, task.uuid) or is_in_texts(
         wanted, task.exception, task.url, task.args, task.kwargs, task.result
@@ -251,13 +252,17 @@ def _is_in_id(wanted: TaskFilter, uuid: str) -> bool:
         is_of_uuid = UUID_BEGINNING.fullmatch(uuid) is not None
         if uuid.lower().startswith(beginning) and (wanted.is_wide or is_of_uuid):
             return True
-    if wanted.in_arguments and not wanted.is_wide:
+    if not wanted.is_wide:
         return is_long and has_text(text, uuid)
     return (is_long and uuid.lower().startswith(text)) or has_part(text, uuid)
 
 
-def is_on_worker(text: str, worker: str | None, release: str | None) -> bool:
-    return any(has_part(text, each) for each in (worker, release) if each)
+def is_on_worker(wanted: TaskFilter, worker: str | None, release: str | None) -> bool:
+    text = wanted.text or ""
+    if text.isdecimal() and not wanted.is_wide:
+        return False  # the names of workers and releases contain numbers by chance
+    has = has_part if wanted.is_wide else has_text
+    return any(has(text, each) for each in (worker, release) if each)
 
 
 def is_in_texts(
@@ -270,12 +275,7 @@ def is_in_texts(
 ) -> bool:
     """Return whether the text of a filter is in the texts of a task."""
     text = wanted.text or ""
-    has = has_part if wanted.is_wide or not wanted.in_arguments else has_text
+    has = has_part if wanted.is_wide else has_text
     if any(has(text, each) for each in (exception, url) if each):
         return True
     return wanted.in_arguments and has_value(text, args or "", kwargs or "", result or "")
-
-
-def is_number_in_arguments(wanted: TaskFilter) -> bool:
-    """Return whether a filter asks for a number, which workers and releases contain by chance."""
-    return wanted.in_arguments and not wanted.is_wide and (wanted.text or "").isdecimal()

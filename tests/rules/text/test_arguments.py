@@ -204,8 +204,8 @@ def test_a_search_for_an_address_finds_no_other_customer(text, address, is_found
     assert matches(TaskSnapshot(uuid="id", args=saferepr((address,)))) is is_found
 
 
-def test_a_search_without_arguments_finds_a_part_of_a_number_in_an_exception():
-    matches = matcher(TaskFilter(text="50"), lambda _: NOWHERE)
+def test_a_list_without_arguments_finds_a_part_of_a_number_in_an_exception():
+    matches = matcher(TaskFilter(text="50", is_wide=True), lambda _: NOWHERE)
     assert matches(TaskSnapshot(uuid="id", exception="HTTPError(503)"))
     assert not matches(TaskSnapshot(uuid="id", args="(50,)"))
 

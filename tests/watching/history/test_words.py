@@ -39,6 +39,7 @@ FILTERS = [
     {},
     {"states": ("FAILURE",), "until": NOW + 200},
     {"in_arguments": False},
+    {"in_arguments": False, "is_wide": True},
     {"is_wide": True},
 ]
 
@@ -95,11 +96,28 @@ def test_the_file_finds_what_memory_finds(tmp_path, monkeypatch, has_fts5):
     assert rows(history, "PRAGMA integrity_check") == [("ok",)]
 
 
-def test_a_search_without_arguments_finds_any_part_of_an_exception(tmp_path):
+def test_a_list_without_arguments_finds_any_part_of_an_exception(tmp_path):
     history = writer(tmp_path)
     history.write([task(1, exception="HTTPError(503)"), task(2, args="(50,)")], NOW)
-    listed = search.search(history.path, TaskFilter(text="50"), 10, 30.0).tasks
+    listed = search.search(history.path, TaskFilter(text="50", is_wide=True), 10, 30.0).tasks
     assert [each.exception for each in listed] == ["HTTPError(503)"]
+
+
+@pytest.mark.parametrize("in_arguments", [False, True])
+@pytest.mark.parametrize(
+    "field", ["exception", "url", "name", "shadow", "queue", "worker", "release", "uuid"]
+)
+def test_an_action_takes_a_number_only_if_it_is_whole(tmp_path, field, in_arguments):
+    whole = replace(task(1), **{field: "order-470"})
+    longer = replace(task(2), **{field: "order-4701"})
+    history = writer(tmp_path)
+    history.write([whole, longer], NOW)
+    by_number = [] if field in {"worker", "release", "uuid"} else [whole.uuid]
+    for text, expected in (("470", by_number), ("order-470", [whole.uuid])):
+        wanted = TaskFilter(text=text, in_arguments=in_arguments)
+        in_memory = filter(matcher(wanted, lambda _: NOWHERE), [whole, longer])
+        in_file = search.search(history.path, wanted, 10, 30.0).tasks
+        assert [it.uuid for it in in_memory] == [it.uuid for it in in_file] == expected
 
 
 def test_a_number_is_not_found_in_a_longer_one_or_by_chance(tmp_path):
