@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
+from cyme.api.history.missing_periods import note_missing_periods
 from cyme.api.history.task_filters import ChosenTaskParameters, TaskFilterParameters, wanted_tasks
 from cyme.api.inputs import (
     Delay,
@@ -308,8 +309,10 @@ class TaskActionsResource(Resource):
     )
     def retry_all(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """Run all matching failed tasks again, or count them with ``dry_run``."""
+        wanted = wanted_tasks(req, self._service)
+        note_missing_periods(req, self._service, wanted)
         retries = self._service.task_retries.retry_all(
-            wanted_tasks(req, self._service),
+            wanted,
             rate=req.given["rate"],
             dry_run=req.given["dry_run"],
             options=_options(req),

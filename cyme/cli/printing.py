@@ -111,7 +111,9 @@ def shown_columns(
     ]
 
 
-def warn_of_periods(session: CommandSession, periods: Sequence[MissingPeriodInfo]) -> None:
+def warn_of_periods(
+    session: CommandSession, periods: Sequence[MissingPeriodInfo], listing: str = "-o yaml"
+) -> None:
     """Name the latest missing period and the number of the others, in one line."""
     if not periods:
         return
@@ -120,7 +122,7 @@ def warn_of_periods(session: CommandSession, periods: Sequence[MissingPeriodInfo
     until = date_time(last.until)
     text = f"The time from {since} to {until} may be missing: {last.detail}."
     if earlier:
-        text += f" So may {counted(len(earlier), 'earlier period')}; -o yaml lists all."
+        text += f" So may {counted(len(earlier), 'earlier period')}; {listing} lists all."
     session.warn(text)
 
 

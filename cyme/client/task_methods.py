@@ -224,7 +224,8 @@ class TaskMethods:
 
         The filters are those of ``tasks``, and ``rate`` is in tasks per second. ``q`` searches
         arguments and results only with ``arguments=True``. The retry continues in the cluster;
-        ``task_retries`` returns its progress.
+        ``task_retries`` returns its progress. ``missing_periods`` returns the periods whose
+        failures the history may lack.
 
         ``anew`` also sends the tasks without a kept message, from their recorded arguments.
         ``force`` also sends those that an earlier request may have sent before it was cut off, and

@@ -23,7 +23,9 @@ from cyme.cli.options import (
     option,
     together,
 )
-from cyme.cli.printing import print_data
+from cyme.cli.printing import print_data, warn_of_periods
+from cyme.cli.reading.history import read_missing_periods
+from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.reading.task_values import list_taken
 from cyme.cli.reading.tasks import note_unsearched_arguments
 from cyme.cli.reruns import FORCE_RERUN
@@ -105,7 +107,7 @@ that cannot run again gives 5.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run
-    cyme retry -q ann@example.com               those of 'cyme get tasks -q' that have failed
+    cyme retry -q 4711 --arguments              the failed tasks of one order
     cyme retry --failure 3f7b0c61d2 --rate 200  a row of 'cyme get failures'
     cyme retry -a shop --since 1h --anew        also those of plain workers
     cyme retry --stop                           stop a retry that is under way
@@ -149,6 +151,7 @@ def retry(
         warn_of_ignored("rate")
         return each_of(session, uuids, again) or max(codes)
     chosen |= {"anew": anew, "force": force}
+    _note_unsearched_failures(session, chosen)
     dry = reruns.ended(session, client.retry_tasks(dry_run=True, **chosen))
     count = sum(map(reruns.sendable, dry))
     list_taken(session, [task for each in dry for task in each.tasks or ()], count)
@@ -161,6 +164,17 @@ def retry(
     retries = begun if session.given.nowait else reruns.ended(session, begun)
     reruns.report(session, retries)
     return reruns.exit_of(retries)
+
+
+def _note_unsearched_failures(session: CommandSession, chosen: Mapping[str, Any]) -> None:
+    """Warn of the failures that a retry cannot find in the history, as a list does."""
+    period = RowFilter(since=chosen.get("since"), until=chosen.get("until"))
+    warn_of_periods(session, read_missing_periods(session, period), "'cyme get tasks -o yaml'")
+    if chosen.get("arguments"):
+        filters = {name: chosen.get(name) for name in ("app", "queue", "name", "since", "until")}
+        state = chosen.get("state", "FAILURE")
+        if note := session.patient_client.argument_search(state=state, **filters).cut_note:
+            session.warn(note)
 
 
 @command(

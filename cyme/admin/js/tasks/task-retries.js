@@ -6,6 +6,7 @@ import { check, field, openDialog } from "../widgets/dialog.js";
 import { h, write } from "../dom.js";
 import { count, duration, plural } from "../format.js";
 import { button, meter } from "../parts.js";
+import { missingPeriods } from "./missing-periods.js";
 import { IN_CHORD, NO_CHAIN } from "./task-actions.js";
 import { takenTasks } from "./taken-tasks.js";
 import { toast } from "../toast.js";
@@ -19,15 +20,21 @@ const RATE_MAX = 10_000;
 /** @typedef {Partial<Record<keyof Schema.RetryParameters, any>>} Filters */
 /** @typedef {ReturnType<typeof sumOf>} Sums */
 
-export async function retryMany(/** @type {Context} */ { api }, /** @type {Filters} */ filters, period = "") {
+export async function retryMany(/** @type {Context} */ context, /** @type {Filters} */ filters, period = "") {
+  const { api } = context;
   const path = api.path("cluster", "tasks", "retry");
   const trial = await api.post(path, { query: { ...filters, anew: true, dry_run: true } });
   const found = await counted(api, path, trial);
   // Tasks that fail while the dialog is open are not in its number, so they are not sent.
   const until = filters.until ?? trial[0]?.began_at;
   const { kept, recorded } = found;
+  const caveats = `${notes(found)} ${found.reason}`.trim();
+  const gaps = missingPeriods(context);
+  await gaps.show({ app: filters.app, since: filters.since, until: filters.until });
   if (!kept && !recorded) {
-    toast("No failed task can be run again", { kind: "info", detail: `${notes(found)} ${found.reason}`.trim() });
+    const missing = gaps.node.querySelector("summary")?.textContent;
+    const detail = missing ? `${caveats} ${missing}.`.trim() : caveats;
+    toast("No failed task can be run again", { kind: "info", detail });
     return false;
   }
   const rate = field({
@@ -56,7 +63,8 @@ export async function retryMany(/** @type {Context} */ { api }, /** @type {Filte
     body: h(
       "div",
       { class: "form" },
-      h("p", {}, `${selection(filters, period)} ${notes(found)}`),
+      h("p", {}, `${selection(filters, period)} ${caveats}`),
+      gaps.node,
       part("Each task is sent again with its original arguments.", found.keptTasks, kept),
       part(anewWords(recorded), found.recordedTasks, recorded),
       rate.node,
