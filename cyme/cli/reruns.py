@@ -146,7 +146,7 @@ def _left_out(retry: TaskRetryInfo) -> list[str]:
         (not_kept, "cannot run again (no message was kept)"),
         (retry.refused, "cannot run again (refused, or the queue no longer exists)"),
         (retry.unsure, "may have been sent before a request was cut off"),
-        (retry.repeated, "more run again already"),
+        (retry.repeated, "more had been sent again earlier"),
         (retry.expected, "more failed with an expected error"),
         (retry.cancelled, "more cancelled"),
         (retry.succeeded, "more succeeded in the meantime"),

@@ -189,7 +189,7 @@ class TaskMethods:
 
         ``args`` replace all positional arguments, and ``positions`` single ones, counted from 1.
         ``kwargs`` replace keyword arguments, and ``drop`` removes some. Without a kept message, it
-        raises ``InvalidRequest`` if another argument is masked, or recorded only in part.
+        raises ``InvalidRequest`` if another argument is masked, cut or no JSON value.
 
         A second request sends nothing. It gets the first one's answer with ``is_repeated``, or
         ``Conflict`` if it has other changes.

@@ -58,8 +58,8 @@ def test_a_retry_by_id_is_accepted_if_any_broker_has_sent_the_task_or_still_look
             None,
             replace(DONE, state=RetryState.FAILED, reason="no broker"),
             (
-                "run again: no broker. If its arguments are recorded in part, "
-                "'cyme correct' takes the others. Otherwise send it as a new task. "
+                "run again: no broker. If its arguments are recorded, 'cyme correct t' names "
+                "those that you must give again. Otherwise send it as a new task. "
                 "Its workers keep none."
             ),
         ),
@@ -207,8 +207,13 @@ def test_a_whole_record_is_sent_as_it_is_or_with_its_correction():
 @pytest.mark.parametrize(
     ("task", "why"),
     [
-        (RECORDED, "value of card"),
-        (replace(WHOLE, args="(7, 'a long te...')"), "value of argument 2"),
+        (RECORDED, "argument card is masked. 'cyme correct t -k card=VALUE' sends"),
+        (replace(WHOLE, args="(7, 'a long te...')"), "Argument 2 is recorded only in part"),
+        (replace(WHOLE, args="('C:\\new',)"), "Argument 1 has a backslash"),
+        (
+            replace(RECORDED, args="(7, Decimal('19.90'))"),
+            "Argument 2 is no JSON value. .* 'cyme correct t --arg 2=VALUE -k card=VALUE'",
+        ),
         (replace(WHOLE, kwargs=None), "not recorded all"),
         (replace(WHOLE, args=None), "cyme correct t ARGUMENT"),
         (replace(WHOLE, is_broadcast=True), "broadcast"),
@@ -225,8 +230,14 @@ def test_a_task_is_not_sent_anew_in_doubt(task, why):
 
 
 def test_a_queue_is_never_guessed():
-    with pytest.raises(InvalidRequest, match="queue: is required"):
+    with pytest.raises(Conflict, match="cyme correct t --queue NAME"):
         to_send(WHOLE, queue=None)
+
+
+def test_a_correction_is_told_what_it_must_add():
+    with pytest.raises(InvalidRequest, match="Add this to the correction: -k card=VALUE") as raised:
+        to_send(RECORDED, Correction.of("t", args=[8]))
+    assert [each.parameter for each in raised.value.faults] == ["kwargs"]
 
 
 def test_an_expected_error_is_no_defect_and_is_taken_only_by_name():
@@ -238,7 +249,8 @@ def test_an_expected_error_is_no_defect_and_is_taken_only_by_name():
 
 
 def test_the_tasks_that_cannot_be_sent_anew_come_with_an_example():
-    assert rules.note_on_unsent(2, "t", "So.") == "2 tasks cannot be sent anew, such as t: So."
+    assert rules.note_on_unsent(2, "t", "So.") == "2 tasks cannot be sent anew, such as t. So."
+    assert rules.note_on_unsent(1, "t", "So.") == "The task t cannot be sent anew. So."
 
 
 def test_a_correction_may_give_all_positional_arguments_that_are_not_recorded():

@@ -43,6 +43,29 @@ def keywords_in(text: str | None) -> dict[str, Any] | None:
     return {str(name): _value(each, text) for name, each in zip(names, tree.values, strict=True)}
 
 
+def why_unknown(text: str, place: int | str) -> str:
+    """Return why an argument is read as ``MASK``, as a predicate. ``place`` is its index or name."""
+    source = _sources_in(text).get(place, MASK)
+    if _PLACEHOLDER.search(source.encode(errors="replace").lower()):
+        return "is masked"
+    if CUT in source:
+        return "is recorded only in part"
+    if _has_backslash(source):
+        return "has a backslash, which makes its recorded text ambiguous"
+    return "is no JSON value"
+
+
+def _sources_in(text: str) -> dict[int | str, str]:
+    """Return the text of each argument, by its index or its name."""
+    tree = _parsed(text)
+    nodes: dict[int | str, ast.expr] = {}
+    if isinstance(tree, ast.Dict):
+        nodes.update(zip((_value(it, text) for it in tree.keys if it), tree.values, strict=True))
+    elif isinstance(tree, (ast.Tuple, ast.List)):
+        nodes.update(enumerate(tree.elts))
+    return {place: ast.get_source_segment(text, node) or "" for place, node in nodes.items()}
+
+
 def _parsed(text: str | None) -> ast.expr | None:
     try:
         return ast.parse(text or "", mode="eval").body

@@ -99,7 +99,7 @@ def send(
 
 Only the arguments that you name change. The others come from the task's kept message, and its
 workflow goes on. Without such a message, they come from the task's record, and no chain goes on.
-Then give each argument again that is masked or recorded only in part.
+Then give each argument again that is masked, recorded only in part, or no JSON value.
 
 A failure runs again only once. The same correction a second time prints the first one's id.""",
     """

@@ -13,17 +13,18 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping, Sequence, Set
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence, Set
 from enum import StrEnum
-from typing import Any, Final
+from shlex import join
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
-from cyme.base.text.calls import keywords_in, positional_in
+from cyme.base.text.calls import keywords_in, positional_in, why_unknown
 from cyme.base.text.corrections import Correction
 from cyme.base.text.urls import MASK
-from cyme.base.text.words import counted, listed
-from cyme.errors import Conflict, InvalidRequest
+from cyme.base.text.words import listed
+from cyme.errors import Conflict, CymeError, Fault, InvalidRequest
 from cyme.models.access import Caller
 from cyme.models.task_events import exception_class
 from cyme.models.tasks import KeptDetails, TaskState
@@ -186,8 +187,8 @@ def refusal(
     cause = f": {failures[0].reason}" if failures else ""
     return Conflict(
         f"The message of the task {uuid!r} was not kept, so it cannot run again{cause}. If its "
-        f"arguments are recorded in part, 'cyme correct' takes the others. Otherwise send it as a "
-        f"new task. {why_not_kept()}".strip()
+        f"arguments are recorded, 'cyme correct {uuid}' names those that you must give again. "
+        f"Otherwise send it as a new task. {why_not_kept()}".strip()
     )
 
 
@@ -235,26 +236,49 @@ def call_to_send(
     if call.kwargs is None:
         raise Conflict(
             f"Cyme has not recorded all arguments of the task {task.uuid!r}. Send it with all of "
-            f"them: cyme send {call.app} {call.name} ARGUMENT..."
+            f"them: 'cyme send {call.app} {call.name} ARGUMENT...'."
         )
     if call.args is None and not (correction and correction.has_all_positional):
         raise Conflict(
             f"Cyme has not recorded the positional arguments of the task {task.uuid!r}. Give all "
-            f"of them: cyme correct {task.uuid} ARGUMENT..."
+            f"of them: 'cyme correct {task.uuid} ARGUMENT...'."
         )
     args = correction.positional(call.args or ()) if correction else call.args or []
     kwargs = correction.keywords(call.kwargs) if correction else call.kwargs
-    _check_known("args", {f"argument {at}": it for at, it in enumerate(args, start=1)})
-    _check_known("kwargs", kwargs)
-    if not (queue or call.queue or has_route):
-        raise InvalidRequest.of("queue", "is required, because no event has named the queue")
-    return replace(call, args=args, kwargs=kwargs, queue=queue or call.queue)
+    call = replace(call, args=args, kwargs=kwargs, queue=queue or call.queue)
+    if lacks := list(_lacks_of(task, call, has_route=has_route)):
+        raise _refusal_for(task.uuid, lacks, is_correction=correction is not None)
+    return call
 
 
-def _check_known(parameter: str, values: Mapping[str, Any]) -> None:
-    if unknown := [name for name, value in values.items() if MASK in str(value)]:
-        why = f"must have the value of {listed(unknown)}, which is masked or recorded only in part"
-        raise InvalidRequest.of(parameter, why)
+class _Lack(NamedTuple):
+    """What a correction must give, with the option of ``cyme correct`` that does it."""
+
+    fault: Fault
+    option: tuple[str, str]
+
+
+def _lacks_of(task: TaskSnapshot, call: Call, *, has_route: bool) -> Iterator[_Lack]:
+    for at, value in enumerate(call.args or ()):
+        if MASK in str(value):
+            why = f"Argument {at + 1} {why_unknown(task.args or '', at)}."
+            yield _Lack(Fault("args", why), ("--arg", f"{at + 1}=VALUE"))
+    for name, value in (call.kwargs or {}).items():
+        if MASK in str(value):
+            why = f"The argument {name} {why_unknown(task.kwargs or '', name)}."
+            yield _Lack(Fault("kwargs", why), ("-k", f"{name}=VALUE"))
+    if not (call.queue or has_route):
+        yield _Lack(Fault("queue", "No event has named the task's queue."), ("--queue", "NAME"))
+
+
+def _refusal_for(uuid: str, lacks: Sequence[_Lack], *, is_correction: bool) -> CymeError:
+    faults = [each.fault for each in lacks]
+    causes = " ".join(each.detail for each in faults)
+    options = [word for each in lacks for word in each.option]
+    if is_correction:  # a whole line would lack the changes that the caller has given
+        return InvalidRequest(f"{causes} Add this to the correction: {join(options)}.", faults)
+    line = join(["cyme", "correct", uuid, *options])
+    return Conflict(f"{causes} '{line}' sends the task with what you give.")
 
 
 # --- a retry by filter ---------------------------------------------------------------------------
@@ -352,7 +376,7 @@ def note_on_doubt(uuids: Sequence[str]) -> str:
     return (
         f"Failed tasks left out because they may have succeeded since: {len(uuids)}. A branch did "
         "not answer, or its task history does not reach back to their failure. To send one anyway, "
-        f"retry it by its id: {_first_of(uuids)}"
+        f"retry it by its id: {_first_of(uuids)}."
     )
 
 
@@ -367,7 +391,9 @@ def _first_of(uuids: Sequence[str]) -> str:
 
 def note_on_unsent(count: int, uuid: str, why: str) -> str:
     """Return a sentence about the tasks that cannot be sent anew, with the last as an example."""
-    return f"{counted(count, 'task')} cannot be sent anew, such as {uuid}: {why}"
+    if count == 1:
+        return f"The task {uuid} cannot be sent anew. {why}"
+    return f"{count} tasks cannot be sent anew, such as {uuid}. {why}"
 
 
 def ended(

@@ -121,7 +121,7 @@ def test_a_retry_offers_to_send_a_task_anew_and_does_it_only_when_asked(house):
     [request] = house.tasks.requests
     assert json.loads(request.arguments) == [[4711], {"bank": "north"}]
     assert (request.queue, done.sent, [it.uuid for it in done.tasks]) == ("orders", 1, ["a"])
-    assert "such as starred: kwargs: must have the value of card" in done.reason
+    assert "card is masked. 'cyme correct starred -k card=VALUE'" in done.reason
     assert open_failures(house) == ["starred"]
 
 

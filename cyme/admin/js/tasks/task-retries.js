@@ -166,7 +166,7 @@ function notes(/** @type {Sums} */ { succeeded, cancelled, notKept, inChord, exp
     unsure && `${plural(unsure, "task")} may have been sent before a request was cut off, and will not be sent.`,
     succeeded && `${plural(succeeded, "task")} succeeded since, and will not run again.`,
     cancelled && `${plural(cancelled, "task was", "tasks were")} cancelled, and will not run again.`,
-    notKept && `${plural(notKept, "task")} cannot run again: no message was kept, and no whole call is recorded.`,
+    notKept && `${plural(notKept, "task")} cannot run again: no message was kept, and the record is not enough.`,
     inChord && `${plural(inChord, "task is", "tasks are")} in a chord. ${IN_CHORD}`,
   ]
     .filter(Boolean)
