@@ -243,6 +243,10 @@ class Lookup:
         """Set the stray queues that a watch lists."""
         self._strays = apps_by_queue
 
+    def strays(self) -> Mapping[str, tuple[str, ...]]:
+        """Return the apps of each stray queue that a watch lists."""
+        return self._strays
+
     def _derive_in_use(self, find: FindApplication) -> BrokersAndQueues:
         records = self._records
         default = self._default_broker

@@ -157,6 +157,30 @@ def test_a_list_searches_the_waiting_tasks(cli, branch, failed):
     assert len(cli("get tasks --waiting --redeliver -o jsonl").out.splitlines()) == 2
 
 
+def test_a_search_reads_the_queues_of_a_watch_that_have_no_worker(cli, branch, failed):
+    branch.service.telemetry.watched_apps.own = "foo"
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    branch.browser.tasks = [OpenTask("d", "mail", "mails", unmasked=Unmasked("(5003,)", "{}"))]
+    for command in ("get tasks --waiting -q 5003", "cancel -q 5003 --arguments --dry-run"):
+        assert "covers only these queues" in cli(command).err
+    assert "(5003,)" in cli("get tasks --waiting -q 5003 --queue mails").out
+    branch.service.find.note_strays({"mails": ("foo",)})
+    assert "(5003,)" in cli("get tasks --waiting -q 5003").out
+    assert "1 task is cancelled" in cli("cancel -a foo -q 5003 --arguments --yes").out
+
+
+def test_a_retry_names_what_its_search_cannot_read(cli, branch, failed):
+    branch.closed.put("/foo/?show_arguments=true", headers=ADMIN)
+    event = TaskEvent(TaskEventKind.RECEIVED, "d", "w1@branch1", WALL_S, "ship", args="([1, ...],)")
+    branch.send_task_events("foo", event)
+    branch.clock.advance(600)
+    said = cli("retry -q 6111 --arguments --dry-run").err
+    assert "may be missing: the history is turned off" in said
+    assert "reads them only in part: ship" in said
+    reply = branch.closed.post("/cluster/tasks/retry/?dry_run=true", headers=ADMIN)
+    assert reply.headers["Cyme-Missing-Periods"].endswith(";turned-off")
+
+
 def test_cancels_tasks(cli, branch, failed):
     branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
     assert cli("cancel -a foo --dry-run").out == (

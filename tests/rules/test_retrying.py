@@ -120,7 +120,7 @@ def test_a_slow_history_is_named():
 def test_only_the_first_tasks_in_doubt_are_named():
     uuids = list("abcdefghijk")
     assert rules.note_on_doubt([]) == ""
-    assert rules.note_on_doubt(uuids[:10]).endswith("i, j")
+    assert rules.note_on_doubt(uuids[:10]).endswith("i, j.")
     assert rules.note_on_doubt(uuids).endswith("i, j, ...")
     assert "since: 11." in rules.note_on_doubt(uuids)
     assert rules.note_on_unsure(uuids[:2]) == "These tasks may have been sent: a, b."
@@ -212,7 +212,7 @@ def test_a_whole_record_is_sent_as_it_is_or_with_its_correction():
         (replace(WHOLE, args="('C:\\new',)"), "Argument 1 has a backslash"),
         (
             replace(RECORDED, args="(7, Decimal('19.90'))"),
-            "Argument 2 is no JSON value. .* 'cyme correct t --arg 2=VALUE -k card=VALUE'",
+            "Argument 2 is no JSON value, .* 'cyme correct t --arg 2=VALUE -k card=VALUE'",
         ),
         (replace(WHOLE, kwargs=None), "not recorded all"),
         (replace(WHOLE, args=None), "cyme correct t ARGUMENT"),

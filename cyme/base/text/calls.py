@@ -44,7 +44,7 @@ def keywords_in(text: str | None) -> dict[str, Any] | None:
 
 
 def why_unknown(text: str, place: int | str) -> str:
-    """Return why an argument is read as ``MASK``, as a predicate. ``place`` is its index or name."""
+    """Return a predicate on why the argument with an index or a name is read as ``MASK``."""
     source = _sources_in(text).get(place, MASK)
     if _PLACEHOLDER.search(source.encode(errors="replace").lower()):
         return "is masked"
@@ -52,7 +52,7 @@ def why_unknown(text: str, place: int | str) -> str:
         return "is recorded only in part"
     if _has_backslash(source):
         return "has a backslash, which makes its recorded text ambiguous"
-    return "is no JSON value"
+    return "is no JSON value, and a correction can give only JSON in its place"
 
 
 def _sources_in(text: str) -> dict[int | str, str]:

@@ -172,8 +172,7 @@ def _note_unsearched_failures(session: CommandSession, chosen: Mapping[str, Any]
     warn_of_periods(session, read_missing_periods(session, period), "'cyme get tasks -o yaml'")
     if chosen.get("arguments"):
         filters = {name: chosen.get(name) for name in ("app", "queue", "name", "since", "until")}
-        state = chosen.get("state", "FAILURE")
-        if note := session.patient_client.argument_search(state=state, **filters).cut_note:
+        if note := session.patient_client.argument_search(**filters).cut_note:
             session.warn(note)
 
 

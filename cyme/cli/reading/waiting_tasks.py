@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cyme.base.text.words import counted
+from cyme.base.text.words import counted, listed
 from cyme.cli import kinds
 from cyme.cli.reading.row_filter import RowFilter
 from cyme.cli.text.columns import column
@@ -41,6 +41,9 @@ def read_waiting_tasks(
     )
     for note in found.notes:
         session.warn_of_lack(note)
+    if not row_filter.queue:
+        known = listed(found.queues) or "none"
+        session.info(f"The search covers only these queues: {known}. --queue NAME names another.")
     if found.needs_peek:
         session.info("--redeliver also reads those messages, which marks them as redelivered.")
     if more := found.count - len(found.tasks):

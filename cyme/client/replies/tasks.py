@@ -265,13 +265,14 @@ class WaitingMatchesInfo(TypedInfo):
     """The first ``tasks`` that match, and the ``count`` of all. Cancelled tasks are left out.
 
     ``notes`` say why matches may be missing. With ``needs_peek``, the broker has messages that
-    only a POST reads.
+    only a POST reads. The search has covered the ``queues``, and the broker may have others.
     """
 
     tasks: Sequence[WaitingMatchInfo]
     count: int
     needs_peek: bool
     notes: Sequence[str]
+    queues: Sequence[str]
 
 
 class TaskNowInfo(TypedInfo):

@@ -46,7 +46,7 @@ from cyme.watching.cancelling.search import (
     timeless,
 )
 from cyme.watching.cancelling.tally import caveats, left_out, tally, unlisted_match
-from cyme.watching.cancelling.waiting import WaitingTasks
+from cyme.watching.cancelling.waiting import WaitingTasks, with_unrecorded_queues
 from cyme.watching.collecting.monitor import TaskMonitor
 from cyme.watching.limits.use_cases import AppLimits
 from cyme.watching.tasks.reach import LISTED_MAX
@@ -111,7 +111,7 @@ class CancelRun(UseCases):
         self._surveys = surveys
         self._browser = browser
         self._limit_reader = limit_reader
-        self._plan = plan
+        self._plan = with_unrecorded_queues(plan, request, workers, self._find)
         self._request = request
         self._publish = publish
         self._began_at = self._clock.monotonic()
@@ -157,6 +157,8 @@ class CancelRun(UseCases):
         ending = (each for each in matches.values() if request.terminate or not each.task.runs)
         counts = replace(counts, tasks=tuple(map(search.described, islice(ending, LISTED_MAX))))
         self._report_left_out(search)
+        if not self.found and self._workers.is_watched(self._plan.broker):
+            self._reports.append(self._waiting.queues_report())
         unread = self._waiting.unread_report()
         return combined([counts, unread, *self._reports, *self._of_workers()])
 
@@ -166,10 +168,10 @@ class CancelRun(UseCases):
             search = self._search(passes, timeout_s, is_list=True)
             matches, _ = self._matches(search)
         problems = [warning for each in self._reports for warning in each.warnings]
-        unlisting = [] if self._waiting.shows_taken else self._unlisting()
-        problems += self._waiting.problems
-        unread = self._waiting.unread
-        return Finds(search, matches, self._waiting.counted, unread, unlisting, problems)
+        read = self._waiting
+        unlisting = [] if read.shows_taken else self._unlisting()
+        problems += read.problems
+        return Finds(search, matches, read.counted, read.unread, unlisting, problems, read.queues)
 
     def _cancel(self, search: CancelSearch, uuids: Sequence[str]) -> None:
         # A group's id covers its tasks. So it comes first, and is sent even if there is no room.

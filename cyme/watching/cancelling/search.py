@@ -318,6 +318,7 @@ class Finds(NamedTuple):
         unread: The number of other unread messages, by queue.
         unlisting: The workers that have not listed all their tasks.
         problems: Sentences on the queues and histories that could not be read.
+        queues: The queues that were searched.
     """
 
     search: CancelSearch
@@ -326,6 +327,7 @@ class Finds(NamedTuple):
     unread: Mapping[str, int]
     unlisting: Collection[str]
     problems: Collection[str]
+    queues: Collection[str]
 
 
 def _is_whole(args: str | None, kwargs: str | None) -> bool:

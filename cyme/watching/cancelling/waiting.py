@@ -23,6 +23,7 @@ from cyme.watching.cancelling.search import CancelRequest, CancelSearch
 from cyme.watching.limits.use_cases import AppLimits
 from cyme.watching.listing.filters import LIMIT_MAX, TaskFilter
 from cyme.watching.workers.broker_plans import BrokerPlan
+from cyme.watching.workers.use_cases import Workers
 
 #: Time for reading queues: a fraction of the timeout or, for a single id, seconds.
 READING_PART: Final = 0.5
@@ -33,6 +34,22 @@ LINES_S_MIN: Final = 3.0
 
 #: If every message matches, a list reads this many, and takes the others from the queues' depths.
 READ_FOR_LIST: Final = 2 * LIMIT_MAX
+
+
+def with_unrecorded_queues(
+    plan: BrokerPlan, request: CancelRequest, workers: Workers, find: Lookup
+) -> BrokerPlan:
+    """Add the queues that a watch has never seen a worker for: its strays, and the named ones."""
+    if not workers.is_watched(plan.broker):
+        return plan
+    wanted = request.wanted
+    own_app = workers.app_of("")
+    # A token of one app must not make a queue its own by naming it.
+    named = () if request.is_confined else wanted.queues or ()
+    queues = {**dict.fromkeys(named, (own_app,)), **find.strays()}
+    if wanted.apps is not None:
+        queues = {name: apps for name, apps in queues.items() if set(apps) & set(wanted.apps)}
+    return plan.with_queues(queues)
 
 
 class WaitingTasks:
@@ -84,6 +101,12 @@ class WaitingTasks:
     def includes_any(self, queues: Sequence[str]) -> bool:
         return any(map(self.includes, queues))
 
+    @property
+    def queues(self) -> set[str]:
+        """The queues to read."""
+        named = self.request.wanted.queues or ()
+        return {queue for queue in (*self.plan.queues, *named) if self.includes(queue)}
+
     # --- reading ---------------------------------------------------------------------------------
 
     def read(
@@ -116,8 +139,7 @@ class WaitingTasks:
     def _read_queues(
         self, search: CancelSearch, passes: ExitStack, deadline: float, *, is_list: bool
     ) -> None:
-        named = self.request.wanted.queues or ()
-        left = {queue for queue in (*self.plan.queues, *named) if self.includes(queue)}
+        left = self.queues
         # Each queue is read with the settings of its own app. The plan's broker reads the rest.
         for broker, own_queues in reversed(self.plan.variants.items()):
             queues = left if broker == self.plan.broker else left & own_queues
@@ -200,6 +222,15 @@ class WaitingTasks:
                 )
                 warnings.append(shortfall(warning, count))
         return warnings
+
+    def queues_report(self) -> Cancelled:
+        """Name the queues that a filter has covered, because the broker may have others."""
+        request = self.request
+        is_of_all = request.includes_queues and request.wanted.queues is None
+        if not is_of_all or request.lasting_id is not None or request.is_confined:
+            return Cancelled()
+        known = listed(sorted(self.queues)) or "none"
+        return remark(f"The cancel covers only these queues: {known}. --queue NAME names another.")
 
     def unread_report(self) -> Cancelled:
         unread = self._unread.total()

@@ -376,17 +376,17 @@ def note_on_doubt(uuids: Sequence[str]) -> str:
     return (
         f"Failed tasks left out because they may have succeeded since: {len(uuids)}. A branch did "
         "not answer, or its task history does not reach back to their failure. To send one anyway, "
-        f"retry it by its id: {_first_of(uuids)}."
+        f"retry it by its id: {_first_of(uuids)}"
     )
 
 
 def note_on_unsure(uuids: Sequence[str]) -> str:
     """Return a sentence that names the tasks whose sending was cut off."""
-    return f"These tasks may have been sent: {_first_of(uuids)}." if uuids else ""
+    return f"These tasks may have been sent: {_first_of(uuids)}" if uuids else ""
 
 
 def _first_of(uuids: Sequence[str]) -> str:
-    return ", ".join(uuids[:NAMED_MAX]) + (", ..." if len(uuids) > NAMED_MAX else "")
+    return ", ".join(uuids[:NAMED_MAX]) + (", ..." if len(uuids) > NAMED_MAX else ".")
 
 
 def note_on_unsent(count: int, uuid: str, why: str) -> str:

@@ -47,12 +47,14 @@ class WaitingMatches(Struct, frozen=True, kw_only=True):
     Attributes:
         needs_peek: Whether the broker has messages that only a read which changes them shows.
         notes: Why matches may be missing, one sentence each.
+        queues: The queues that were searched. The broker may have others that Cyme does not know.
     """
 
     tasks: tuple[WaitingMatch, ...] = ()
     count: int = 0
     needs_peek: bool = False
     notes: tuple[str, ...] = ()
+    queues: tuple[str, ...] = ()
 
 
 class WaitingSearch(UseCases):
@@ -97,6 +99,7 @@ class WaitingSearch(UseCases):
             count=sum(each.count for each in parts.values()),
             needs_peek=any(each.needs_peek for each in parts.values()),
             notes=tuple(dict.fromkeys(notes)),
+            queues=tuple(sorted({queue for each in parts.values() for queue in each.queues})),
         )
 
     @remote(writes=False, since=(0, 8))
@@ -129,6 +132,7 @@ class WaitingSearch(UseCases):
             count=len(waiting) + finds.counted,
             needs_peek=bool(finds.unread) and broker.kind.lends_messages and not request.may_take,
             notes=(*unloaded.warnings, *_notes(finds)),
+            queues=tuple(finds.queues),
         )
 
 

@@ -11,6 +11,7 @@ from cyme.controller.use_cases import Context
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
 from cyme.models.records.tombstones import is_old
+from cyme.values import replace
 
 
 class BrokerPlan(Struct, frozen=True, eq=False):
@@ -39,6 +40,12 @@ class BrokerPlan(Struct, frozen=True, eq=False):
         apps = self.queues.get(queue)
         apps_with_task = {app for app in apps or self.tasks if name in self.tasks[app]}
         return apps_with_task or apps or set()
+
+    def with_queues(self, apps_by_queue: Mapping[str, Sequence[str]]) -> BrokerPlan:
+        """Return the plan with further queues. Those that it has keep their apps."""
+        queues = {name: set(apps) for name, apps in apps_by_queue.items()}
+        tasks: dict[str, Set[str]] = {app: frozenset() for apps in queues.values() for app in apps}
+        return replace(self, queues=queues | self.queues, tasks=tasks | self.tasks)
 
 
 def broker_plans(context: Context) -> Sequence[BrokerPlan]:

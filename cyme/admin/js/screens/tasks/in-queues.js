@@ -45,10 +45,11 @@ export function unsearchedQueues(
     const options = { query: { q, app, queue, name } };
     const waiting = await (redelivers ? api.post(path, options) : api.get(path, options));
     const matches = plural(waiting.count, "waiting task matches", "waiting tasks match");
+    const searched = `The search has covered ${plural(waiting.queues.length, "known queue")}.`;
     const mayPeek = waiting.needs_peek && session.may("operator");
     fill(
       found,
-      h("p", {}, [`${matches}.`, ...waiting.notes].join(" ")),
+      h("p", {}, [`${matches}.`, searched, ...waiting.notes].join(" ")),
       takenTasks(waiting.tasks, waiting.count),
       mayPeek && h("p", {}, "RabbitMQ marks a message that is read as redelivered."),
       mayPeek && button("Read the messages", { small: true, run: () => search(true) }),
