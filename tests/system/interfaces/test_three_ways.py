@@ -67,7 +67,8 @@ ROWS = {
     "page, history, diagnosis, schedules": ("list", "tasks", "why", "schedule"),
     "limits over all workers": ("limit",),
     "pause of a queue": ("pause",),
-    "retry of failed tasks, stacks": ("retry", "stack"),
+    "retry of failed tasks": ("retry",),
+    "stacks of running tasks": ("stack",),
     "logs, restarts, scaling": ("logs", "restart", "scale"),
 }
 
@@ -365,4 +366,6 @@ def test_the_table_of_the_readme_says_the_same(row):
     for way, cell in zip(WAYS, cells, strict=True):
         for operation in ROWS[row]:
             assert operation in OPERATIONS
-            assert ((operation, way) in REFUSED) == (cell in {"no", "your platform"})
+            assert ((operation, way) in REFUSED) == (
+                cell in {"no", "your platform", "as new tasks"}
+            )
