@@ -292,7 +292,7 @@ def test_a_task_that_may_have_run_again_is_not_sent_on_a_guess(remembering, doub
 
 def test_without_a_history_a_task_without_events_is_retried_only_by_its_id(town):
     ended = retry_unheard(town)
-    assert (ended.sent, ended.reason.endswith(": unheard")) == (0, True)
+    assert (ended.sent, ended.reason.endswith(": unheard.")) == (0, True)
     assert [each.sent for each in town["b1"].operator.retries_by_id.retry("unheard")] == [1]
 
 

@@ -366,6 +366,5 @@ def test_the_table_of_the_readme_says_the_same(row):
     for way, cell in zip(WAYS, cells, strict=True):
         for operation in ROWS[row]:
             assert operation in OPERATIONS
-            assert ((operation, way) in REFUSED) == (
-                cell in {"no", "your platform", "as new tasks"}
-            )
+            is_refused = cell in {"no", "your platform", "as new tasks"}
+            assert ((operation, way) in REFUSED) == is_refused
