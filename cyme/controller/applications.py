@@ -112,10 +112,9 @@ class Applications(UseCases):
             is_loading = not failures
         loaded = self._find_application(None, record)
         application = None if error else loaded
-        settings = settings_in_use(
-            record, loaded, self._default_broker, self._default_result_backend
-        )
         is_watched = watched is not None
+        defaults = self._default_broker, self._default_result_backend
+        settings = settings_in_use(record, loaded, *defaults, is_watched=is_watched)
         return ApplicationInUse(
             application=application,
             settings=settings if watched is None else as_reported(settings, watched),

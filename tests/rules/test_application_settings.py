@@ -41,6 +41,14 @@ def shown_settings(application, **spec):
     return {each.name: (each.value, each.origin.value) for each in found}
 
 
+def test_watched_workers_do_not_get_the_defaults_of_the_workers_that_cyme_starts():
+    app = records.app(broker=None, celery_app="shop")
+    plain = Application(process_start_timeout_s=4.0)
+    found = {it.name: it.value for it in settings_in_use(app, plain, DEFAULT, is_watched=True)}
+    assert found["worker_proc_alive_timeout"] == "4"
+    assert "broker_connection_max_retries" not in found
+
+
 def test_what_the_application_sets_applies_and_is_shown_as_its_word():
     found = shown_settings(SHOP)
     assert found["broker_url"] == ("redis://:********@own:6379/1", "application")

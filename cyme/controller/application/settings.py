@@ -61,6 +61,8 @@ def settings_in_use(
     application: Application | None,
     default_broker: Broker,
     default_result_backend: str | None = None,
+    *,
+    is_watched: bool = False,
 ) -> Sequence[SettingInUse]:
     """Return the settings of an app's workers, unless an instance overrides them."""
     spec = effective_spec(None, app, default_broker, lambda *_: application)
@@ -71,7 +73,8 @@ def settings_in_use(
         results = application.result_backend or ""
     broker = spec.broker or default_broker
     mine = app.spec
-    usual = {name: _text(value) for name, value in usual_settings(spec, application).items()}
+    ours = {} if is_watched else usual_settings(spec, application)  # Cyme starts no watched worker
+    usual = {name: _text(value) for name, value in ours.items()}
     given = settings_in(mine.extra_config or "")
     explicit = {name: masked_in(_text(value)) for name, value in given}
     values = {
