@@ -25,6 +25,7 @@ class BrokerKind:
     #: The branch does not open it. It uses the local channel and the application's interpreter.
     is_relayed: bool = False
     counts_consumers: bool = False  # of a queue, including the unmanaged workers
+    lists_queues: bool = False  # so a client can find one that nobody has named
     shows_messages: bool = False  # without delivering them
     lends_messages: bool = False  # a reader can take them, and return them as redelivered
     #: Asking for a queue that does not exist leaves an error in the broker's log.
@@ -121,6 +122,7 @@ RABBITMQ = BrokerKind(
 )
 REDIS = BrokerKind(
     name="Redis",
+    lists_queues=True,
     shows_messages=True,
     shows_deliveries=True,
     has_key_prefix=True,

@@ -217,7 +217,7 @@ def test_a_task_shows_all_that_its_events_report(branch, seen):
     ).items() < shown.items()
     unseen = branch.client.get("/cluster/tasks/what/")
     assert unseen.status_code == 404
-    assert "/<app>/query/<uuid>/result/" in unseen.json["detail"]
+    assert "only from worker events" in unseen.json["detail"]
 
 
 def test_workflows_are_listed(branch, seen):

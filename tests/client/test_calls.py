@@ -131,7 +131,7 @@ def test_an_error_without_a_problem_document_reports_what_is_known():
 @pytest.mark.parametrize("body", [b"<html>", b"", b'{"a"', b'{"a": 1}', b'"text"', b"[" * 100_000])
 def test_an_answer_that_is_none_is_reported_as_that(body):
     sent = f"HTTP/1.1 200 OK\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
-    with serving(sends(sent)) as server, pytest.raises(BadReply, match="branch"):
+    with serving(sends(sent)) as server, pytest.raises(BadReply, match="Is it the URL of Cyme"):
         Client(server.url).all()
 
 

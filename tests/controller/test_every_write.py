@@ -17,7 +17,7 @@ NOUNS = {
 }
 
 #: What takes a caller and lets viewers in: they see no arguments of tasks.
-READS = {"waiting_tasks", "contents"}
+READS = {"queued", "contents"}
 
 
 class Noun:

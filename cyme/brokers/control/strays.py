@@ -25,7 +25,7 @@ from cyme.brokers.connection.redis_layouts import lists_of
 from cyme.brokers.connection.redis_lists import OF_LIMITS, filled_lists, oldest_messages
 from cyme.brokers.control.signs import KEY_PREFIX, has_amqp_sign
 from cyme.brokers.priorities import KOMBU_SEPARATOR, USUAL_SEPARATORS, list_named, was_filed_in
-from cyme.models.broker import RABBITMQ, REDIS
+from cyme.models.broker import RABBITMQ
 from cyme.models.inspection import WATCH_SIGN, StrayQueue, StraySearch
 from cyme.models.records import Broker
 from cyme.models.running_workers import MailboxName
@@ -54,7 +54,7 @@ def strays(
     connection: Connection, broker: Broker, name: str, search: StraySearch
 ) -> Iterator[StrayQueue]:
     """Yield the stray queues that contain messages; ``name`` names further connections."""
-    if broker.kind is REDIS:
+    if broker.kind.lists_queues:
         stray_queues = _on_redis(connection.default_channel, broker, search)
     else:
         stray_queues = _by_name(broker, name, search)

@@ -21,7 +21,6 @@ from cyme.controller.use_cases import Context, UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable
 from cyme.models.alerts import Alert
-from cyme.models.broker import RABBITMQ
 from cyme.models.catalogue import NamedAlert
 from cyme.models.inspection import Failure, Inspection
 from cyme.models.records import Broker, Instance
@@ -72,11 +71,6 @@ ANSWER_S: Final = 0.006
 
 #: The timeout for other branches to try a broker that this one cannot connect to, in seconds.
 WITNESS_S: Final = 0.7
-
-_UNLISTED: Final = (
-    "whether tasks wait in a queue that no worker consumes from (RabbitMQ lists no queues, so ask "
-    "'cyme why QUEUE')"
-)
 
 
 class BrokerFactFinder(UseCases):
@@ -227,11 +221,13 @@ class BrokerFactFinder(UseCases):
 
     def _unlisted_queues(self, asked: Asked, ledger: TaskLedger) -> tuple[str, ...]:
         """A watch learns queues from workers and from senders' events, or else from the broker."""
-        is_listed = asked.broker.kind is not RABBITMQ or not self._workers.is_watched(asked.broker)
-        if is_listed or not asked.is_about_all:
+        kind = asked.broker.kind
+        if kind.lists_queues or not (asked.is_about_all and self._workers.is_watched(asked.broker)):
             return ()
-        are_announced = {each.sent_at is not None for each in ledger.recents} == {True}
-        return () if are_announced else (_UNLISTED,)
+        if {each.sent_at is not None for each in ledger.recents} == {True}:
+            return ()
+        why = f"{kind.name} lists no queues, so ask 'cyme why QUEUE'"
+        return (f"whether tasks wait in a queue that no worker consumes from ({why})",)
 
     def _without_broker(self, broker: Broker, failure: Failure) -> Facts:
         url = broker.masked_url
