@@ -34,7 +34,7 @@ def test_a_user_runs_workers_on_two_branches(start_branch, room, target):
     cyme = Cyme()
     eventually(lambda: cyme("get", "branches").out.count("alive") == 2, 30.0)
     shown = cyme("context", "show").out
-    assert f"branch   {one.url}, {two.url}" in shown
+    assert f"url      {one.url}, {two.url}" in shown
     assert one.admin_token not in shown
     # What chooses code takes an administrator, whose token is found.
     cyme("create", "app", "shop", f"workdir={room}")
