@@ -71,6 +71,9 @@ _FROM_LABELS: Final = "FROM labels CROSS JOIN tasks ON labels.id = tasks.labels"
 #: What a scan of the newest rows reads: a table, and the condition that its index needs.
 _ALL: Final = ("tasks", "true")
 _NO_SUCCESSES: Final = ("tasks INDEXED BY unsuccessful_tasks", schema.MAY_BE_NO_SUCCESS)
+_NO_SUCCESS_WITHIN: Final = (
+    "SELECT position FROM {} WHERE {} AND position >= :first AND position < :until"
+).format(*_NO_SUCCESSES)
 
 #: The fields of a filter that select few tasks, and their conditions. None of them scans the tasks.
 _RELATED: Final = {
@@ -320,10 +323,12 @@ class _Search:
         return words.query_for(self._db, self._wanted.text or "")
 
     def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
+        # A common word is in many successes, and the index of the others spares reading their rows.
+        may_fit = f"+{table}.rowid IN ({_NO_SUCCESS_WITHIN})" if self._is_by_state else "true"
         return self._positions_of(
             f"SELECT position FROM {table} CROSS JOIN tasks ON position = {table}.rowid"
             f" {_labels_for(self._chosen)} WHERE {table} MATCH :query"
-            f" AND {table}.rowid >= :first AND {table}.rowid < :until"
+            f" AND {table}.rowid >= :first AND {table}.rowid < :until AND {may_fit}"
             f" AND {self._chosen} AND {self._texts_fit} ORDER BY {table}.rowid DESC LIMIT :limit",
             {"query": query, "first": first, "until": until},
         )

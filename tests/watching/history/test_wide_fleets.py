@@ -7,6 +7,7 @@ from uuid import UUID
 
 import pytest
 
+from cyme.values import replace
 from cyme.watching.history import connections, hints, search
 from cyme.watching.listing.filters import TaskCount, TaskFilter
 from cyme.watching.listing.hints import Hint
@@ -53,6 +54,16 @@ def test_the_labels_of_successes_cost_a_search_for_failures_nothing(tmp_path, st
         return steps(found, written(tmp_path / str(names), failures + successes), FAILED, 10)
 
     assert cost(1_000) < 2 * cost(10)
+
+
+def test_a_word_that_all_tasks_have_finds_failures_without_reading_the_successes(tmp_path, steps):
+    failures = [task(number, state="FAILURE", args="('parcel',)") for number in range(5)]
+    successes = [task(5 + number, args="('parcel',)") for number in range(2_000)]
+    path = written(tmp_path, failures + successes)
+    wanted = TaskFilter(states=("FAILURE",), text="parcel", in_arguments=True)
+    assert found(path, wanted) == [each.uuid for each in reversed(failures)]
+    reads_each_row = replace(wanted, names=("shop.add",))
+    assert steps(found, path, wanted) < 0.55 * steps(found, path, reads_each_row)
 
 
 @pytest.mark.parametrize(("count", "start"), [(2, NOW + 1), (3, NOW), (4, 0.0)])
