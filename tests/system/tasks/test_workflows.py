@@ -304,6 +304,9 @@ def test_of_several_continues_on_two_branches_one_sends(request, start_branch, r
         assert tree(by_group) == tree(run.workflow())
         asking = [gevent.spawn(run.ask, "", each) for each in (first, second) * 2]
         gevent.joinall(asking, timeout=WAIT_S)
-        assert sorted(each.get(block=False).status for each in asking) == [202, 409, 409, 409]
+        replies = [each.get(block=False) for each in asking]
+        # A request gets the first one's answer, or a refusal if it comes at the same moment.
+        retries = [each.json["retry"] for each in replies if each.status != 409]
+        assert sum(not each["repeated"] for each in retries) == 1
         run.comes_to(total=5, succeeded=5)
         assert run.runs() == Counter(["shaky", "bad", "c", "bad2", "end"])
