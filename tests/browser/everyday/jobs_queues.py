@@ -133,14 +133,13 @@ def test_pause_a_queue(shop, person):
 
 def test_pause_one_task(shop, person):
     open_queue(shop, person)
+    if shop.kind == "plain":
+        expect(person.main.get_by_role("button", name="Pause the queue")).to_be_visible()
+        expect(person.main.get_by_role("button", name="Pause a task")).to_be_hidden()
+        return
     person.press("Pause a task")
     dialog = person.page.get_by_role("dialog")
     person.type(dialog.get_by_label("Task"), "shop.send_mail")
-    if shop.kind == "plain":
-        person.page.watch.allow("reply: POST .*/pause/: 409")
-        person.press("Pause the task", dialog)
-        person.reads("import cyme_worker.attach", dialog)
-        return
     person.press("Pause the task", dialog)
     person.reads("The task shop.send_mail is paused")
 

@@ -65,10 +65,12 @@ def test_retry_the_failures_of_one_customer(shop, recording, person):
     search(person, customer)
     expect(rows(person)).to_have_count(2)
     expect(rows(person).locator("mark")).to_have_text([customer] * 2)
-    if shop.kind == "plain":
-        expect(person.main.get_by_role("button", name="Run failed tasks again")).to_be_hidden()
-        return
     person.press("Run failed tasks again")
+    if shop.kind == "plain":
+        person.press("Send 2 anew", person.page.get_by_role("dialog"))
+        eventually(lambda: all(shop.task(uuid)["successor"] for uuid in own), STEP_S)
+        assert not shop.task(other)["successor"]
+        return
     person.press("Run 2 again", person.page.get_by_role("dialog"))
     eventually(lambda: {shop.task(uuid)["state"] for uuid in own} == {"SUCCESS"}, STEP_S)
     assert shop.task(other)["state"] == "FAILURE"
