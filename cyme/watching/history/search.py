@@ -324,6 +324,7 @@ class _Search:
 
     def _looked_up(self, table: str, query: str, first: int, until: int) -> list[int]:
         # A common word is in many successes, and the index of the others spares reading their rows.
+        # The + keeps SQLite from searching the words once for each of those others.
         may_fit = f"+{table}.rowid IN ({_NO_SUCCESS_WITHIN})" if self._is_by_state else "true"
         return self._positions_of(
             f"SELECT position FROM {table} CROSS JOIN tasks ON position = {table}.rowid"
